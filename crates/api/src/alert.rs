@@ -1,6 +1,6 @@
 //! Alerts: problems that last, and that a person should hear about. An alert fires once and resolves once.
 
-use crate::{Span, Timestamp, object::ObjectRef, project::ProjectId, reader::content};
+use crate::{Error, Result, Span, Timestamp, object::ObjectRef, project::ProjectId, reader::content};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -76,9 +76,22 @@ impl Condition {
         }
     }
 
+    /// Returns the error for a word that names no condition.
+    pub fn not_found() -> Error {
+        Error::usage(format!("the conditions of alerts are {}", Self::ALL.map(Self::as_str).join(", ")))
+    }
+
     /// Whether the condition is an outage, and not a warning of one.
     pub const fn is_critical(self) -> bool {
         matches!(self, Self::QuorumLost | Self::ServerLost | Self::SiteDown | Self::SiteErrors | Self::CrashLoop)
+    }
+}
+
+impl std::str::FromStr for Condition {
+    type Err = Error;
+
+    fn from_str(word: &str) -> Result<Self> {
+        Self::ALL.into_iter().find(|one| one.as_str() == word).ok_or_else(Self::not_found)
     }
 }
 
@@ -173,6 +186,30 @@ pub struct AlertSettingsChange {
     pub replica_lag: Option<Span>,
     /// The used percentage of a quota.
     pub quota_percent: Option<u8>,
+}
+
+impl AlertSettingsChange {
+    /// Returns the changed settings, or an error if one of them is out of range.
+    pub fn apply(&self, old: &AlertSettings) -> Result<AlertSettings> {
+        let time = |name: &str, new: Option<Span>, old: Span, days: u64| match new.unwrap_or(old) {
+            value if value > Span::seconds(days * 86_400) => Err(Error::usage(format!("{name} is at most {days}d"))),
+            value => Ok(value),
+        };
+        let percent = |name: &str, new: Option<u8>, old: u8| match new.unwrap_or(old) {
+            value @ 1..=100 => Ok(value),
+            value => Err(Error::usage(format!("{name} is 1 to 100, not {value}"))),
+        };
+        Ok(AlertSettings {
+            fire_after: time("fire-after", self.fire_after, old.fire_after, 1)?,
+            resolve_after: time("resolve-after", self.resolve_after, old.resolve_after, 1)?,
+            error_percent: percent("error-percent", self.error_percent, old.error_percent)?,
+            disk_percent: percent("disk-percent", self.disk_percent, old.disk_percent)?,
+            disk_full_within: time("disk-full-within", self.disk_full_within, old.disk_full_within, 30)?,
+            certificate_validity: time("certificate-validity", self.certificate_validity, old.certificate_validity, 365)?,
+            replica_lag: time("replica-lag", self.replica_lag, old.replica_lag, 30)?,
+            quota_percent: percent("quota-percent", self.quota_percent, old.quota_percent)?,
+        })
+    }
 }
 
 /// A request to send no messages about some of a project's alerts for a time.

@@ -150,6 +150,9 @@ pub enum Command {
     /// List, label and watch objects of any kind
     #[command(subcommand)]
     Object(Deferred<object::ObjectCommand>),
+    /// Show and silence alerts, and set their thresholds
+    #[command(subcommand)]
+    Alert(Deferred<crate::command::alert::AlertCommand>),
     Events(events::EventsArgs),
     Audit(crate::command::audit::AuditArgs),
     Why(events::WhyArgs),

@@ -279,8 +279,8 @@ impl Cluster {
     }
 
     /// Commits bookkeeping that is not a cluster object and changes too often for a transaction: entries of service discovery,
-    /// webhook cursors and lease renewals. It fails with a conflict unless each key in `unchanged` is still as in the state given
-    /// with it.
+    /// alerts, webhook cursors and lease renewals. It fails with a conflict unless each key in `unchanged` is still as in the state
+    /// given with it.
     pub async fn write_bookkeeping(&self, writes: Vec<Write>, unchanged: Option<(&CachedState, Vec<String>)>) -> Result<()> {
         let mut keys = writes.iter().map(|(Write::Put { key, .. } | Write::Delete { key })| key);
         if let Some(key) = keys.find(|key| !cache::sync::is_uncached(key)) {

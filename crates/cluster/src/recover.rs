@@ -34,8 +34,15 @@ use wire::{encryption::SealKey, identity::Authority};
 
 /// The store key prefixes that are not restored. They refer to things that no backup contains (the event log, pushed image
 /// indexes, container transfers and the work of operations), or to join tokens, which may have been used since the backup.
-const DROPPED_PREFIXES: [&str; 5] =
-    [store_key::WEBHOOKS, store_key::REGISTRY_MANIFESTS, store_key::TRANSFERS, store_key::OPERATIONS, store_key::TOKENS];
+/// Alerts describe the old cluster.
+const DROPPED_PREFIXES: [&str; 6] = [
+    store_key::ALERTS,
+    store_key::WEBHOOKS,
+    store_key::REGISTRY_MANIFESTS,
+    store_key::TRANSFERS,
+    store_key::OPERATIONS,
+    store_key::TOKENS,
+];
 /// How many instance ids a recovered cluster skips, because surviving servers may have instances that were created after the
 /// backup.
 pub const SKIPPED_IDS: u64 = 1 << 20;

@@ -10,6 +10,7 @@
 //! server from a finished plan. [`why`] explains a plan to the user. [`check`] verifies a plan independently and shares no code
 //! with the planner.
 
+pub mod alerts;
 pub mod autoscale;
 pub mod backup;
 pub mod cluster_upgrade;

@@ -3,6 +3,7 @@
 //! *Invariant:* a reconciler gets only the handles that it uses, and changes the cluster through a transaction or the service
 //! layer. Only the planner commits plans.
 
+mod alerts;
 mod announce_address;
 mod apps;
 mod autoscale;
@@ -65,4 +66,5 @@ pub fn start(all: &Services) {
     service_backends::start(scope, cluster, discovery);
     certificates::start(scope, cluster, agents);
     backups::start(scope, cluster, &all.backups);
+    alerts::start(all);
 }

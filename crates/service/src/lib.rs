@@ -6,6 +6,7 @@
 //! *Invariant:* nothing here knows how a request arrived. The HTTP API and the reconcilers are callers like any other.
 
 pub mod agents;
+pub mod alerts;
 pub mod applications;
 pub mod apps;
 pub mod autoscale;

@@ -2,6 +2,7 @@
 
 use crate::{
     agents::Agents,
+    alerts::Alerts,
     apps::{self, Apps},
     autoscale::Autoscalers,
     backups::Backups,
@@ -78,6 +79,7 @@ pub struct Services {
     pub authority: Arc<ClusterAuthority>,
     pub meters: Arc<Meters>,
     pub agents: Agents,
+    pub alerts: Alerts,
     pub assignments: Assignments,
     pub heartbeats: Heartbeats,
     pub report_bases: ReportBases,
@@ -126,6 +128,7 @@ impl Services {
         };
         let traffic = Traffic::new(&agents);
         let services = Self {
+            alerts: Alerts::new(&cluster),
             app_memory: Arc::default(),
             git_work: Arc::new(crate::applications::GitWork::new(repositories)),
             assignments: Assignments::new(&cluster, &agents),

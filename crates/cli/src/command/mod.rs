@@ -1,5 +1,6 @@
 //! The commands, one module each, and the dispatcher that runs them.
 
+pub mod alert;
 pub mod apps;
 pub mod audit;
 pub mod autopilot;

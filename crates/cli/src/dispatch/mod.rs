@@ -104,6 +104,7 @@ async fn run_on_cluster(client: &Client, command: Command) -> Result<u8> {
         Command::Service(Deferred(args)) => service::run(client, args).await,
         Command::Check(Deferred(args)) => service::run_check(client, args).await,
         Command::Operation(Deferred(args)) => operation::run(client, args).await,
+        Command::Alert(Deferred(args)) => crate::command::alert::run(client, args).await,
         Command::Object(Deferred(args)) => object::run(client, args).await,
         shows => run_without_exit_code(client, shows).await.map(|()| 0),
     }

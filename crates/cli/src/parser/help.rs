@@ -23,7 +23,21 @@ pub const GROUPS: &[(&str, &[&str])] = &[
     ("Data and configuration", &["db", "volume", "share", "pool", "backup", "restore", "config", "secret"]),
     (
         "Monitoring",
-        &["ps", "inspect", "stats", "top", "ui", "events", "audit", "operation", "object", "metrics", "channel", "webhook"],
+        &[
+            "ps",
+            "inspect",
+            "stats",
+            "top",
+            "ui",
+            "alert",
+            "events",
+            "audit",
+            "operation",
+            "object",
+            "metrics",
+            "channel",
+            "webhook",
+        ],
     ),
     (
         "Servers and access",

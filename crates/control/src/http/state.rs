@@ -48,6 +48,7 @@ subjects! {
     cluster::Cluster: |all| all.cluster.clone();
     operation::Operations: |all| all.operations.clone();
     service::agents::Agents: |all| all.agents.clone();
+    service::alerts::Alerts: |all| all.alerts.clone();
     service::applications::Applications: |all| all.applications();
     service::apps::Apps: |all| all.apps();
     service::autoscale::Autoscalers: |all| all.autoscalers.clone();

@@ -40,6 +40,13 @@ pub async fn answers(state: &ClusterState, identity: &LiveIdentity) -> bool {
     is_majority(&answers)
 }
 
+/// Whether another member that this server can reach is part of a quorum.
+pub async fn exists_elsewhere(state: &ClusterState, identity: &LiveIdentity) -> bool {
+    let asked: Vec<_> =
+        state.membership.members.keys().filter_map(|name| state.servers.get(name)).map(|server| ask(server, identity)).collect();
+    join_all(asked).await.contains(&Answer::HasQuorum)
+}
+
 fn is_majority(answers: &[Answer]) -> bool {
     let count = |wanted: Answer| answers.iter().filter(|answer| **answer == wanted).count();
     answers.is_empty() || count(Answer::HasQuorum) > 0 || count(Answer::CanVote) > count(Answer::Missing)

@@ -3,6 +3,7 @@
 mod authority;
 mod dispatch;
 mod majority;
+mod quorum_alert;
 
 use crate::{
     ControlError, Manager,
@@ -39,7 +40,7 @@ use tokio::{
     sync::watch,
     time::{Instant, sleep},
 };
-use wire::client::Client;
+use wire::{client::Client, identity::LiveIdentity};
 
 /// How often a follower looks for the leader's heartbeat.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -66,7 +67,13 @@ pub async fn run(manager: &Manager, replication: Replication) -> Result<(), Cont
     scope.component("mirror on disk", replication.clone().keep_mirror());
     let (leader, dispatcher) = (watch::Sender::new(None), &dispatcher);
     scope.job(authority::follow(Arc::clone(&manager.authority), options.server.clone(), dispatcher.clone(), leader.subscribe()));
+    let (outage, identity) = (watch::Sender::new(None), manager.authority.identity().clone());
+    scope.job(
+        quorum_alert::QuorumAlert { outage: outage.subscribe(), identity, port: options.listen.port(), scope: scope.clone() }
+            .run(),
+    );
     let follower = Follower {
+        outage,
         manager,
         dispatcher,
         replication,
@@ -98,7 +105,8 @@ pub async fn run(manager: &Manager, replication: Replication) -> Result<(), Cont
 async fn check_not_recovered(manager: &Manager, state: &ClusterState, skipped: Option<Name>) -> Result<Vec<Leadership>> {
     let others =
         state.membership.members.keys().filter(|name| **name != manager.options.server && skipped.as_ref() != Some(*name));
-    let asked: Vec<_> = others.filter_map(|name| state.servers.get(name)).map(|server| ask(manager, server)).collect();
+    let (identity, port) = (manager.authority.identity(), manager.options.listen.port());
+    let asked: Vec<_> = others.filter_map(|name| state.servers.get(name)).map(|server| ask(identity, port, server)).collect();
     let answers: Vec<Leadership> = join_all(asked).await.into_iter().flatten().collect();
     if let Some(Leadership { server, .. }) = answers.iter().find(|other| other.incarnation > state.membership.incarnation) {
         return Err(Error::unreachable(format!(
@@ -109,8 +117,8 @@ async fn check_not_recovered(manager: &Manager, state: &ClusterState, skipped: O
     Ok(answers)
 }
 
-async fn ask(Manager { options, authority, .. }: &Manager, server: &ServerSpec) -> Result<Leadership> {
-    let client = Client::tls_to(SocketAddr::new(server.address, options.listen.port()), authority.identity(), &server.name)?;
+async fn ask(identity: &LiveIdentity, port: u16, server: &ServerSpec) -> Result<Leadership> {
+    let client = Client::tls_to(SocketAddr::new(server.address, port), identity, &server.name)?;
     client.with_timeout(RECOVERY_CHECK_TIMEOUT).get(path::AGENT_LEADER).await
 }
 
@@ -128,6 +136,7 @@ struct Follower<'a> {
     read_only: Option<(Option<StaleApi>, Tasks, Instant)>,
     /// The result of the last check, which one of those tasks repeats.
     majority_answers: Arc<AtomicBool>,
+    outage: watch::Sender<quorum_alert::Outage>,
 }
 
 impl Follower<'_> {
@@ -146,6 +155,7 @@ impl Follower<'_> {
                         self.set_upstream(Some(Upstream::new(leader, self.manager.authority.identity())?));
                     }
                     self.read_only = None;
+                    self.outage.send_if_modified(|outage| outage.take().is_some());
                     self.dispatcher.set_role(self.upstream.clone().map_or(Role::Waiting, Role::Following));
                     self.relay_registry(state).await;
                 }
@@ -156,6 +166,7 @@ impl Follower<'_> {
                     if let Some(elected) = self.claim(&mut candidate).await? {
                         self.dispatcher.set_role(Role::Waiting);
                         self.set_upstream(None);
+                        self.outage.send_replace(None);
                         return Ok(elected);
                     }
                 }
@@ -235,6 +246,7 @@ impl Follower<'_> {
         let copy = Arc::new(store::dump::ReadOnly::new(imported.await.map_err(Error::failed)?));
         let cluster = Cluster::open_read_only(self.manager.config(), copy, scope).await?;
         let services = self.manager.services(cluster.clone(), scope);
+        self.outage.send_replace(Some((cluster.clone(), services.alerts.clone())));
         scope.job(services.managers.clone().poll_reports());
         let (replaced, router) = (tokio_util::sync::CancellationToken::new(), http::api(&services));
         let guard = replaced.clone().drop_guard();

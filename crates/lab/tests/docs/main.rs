@@ -64,6 +64,9 @@ pages! {
     jobs: "docs/jobs.md", Start::Cluster(2);
     kubernetes: "docs/kubernetes.md", Start::Cluster(1);
     logs: "docs/logs.md", Start::Cluster(2);
+    alerts: "docs/alerts.md", Start::Cluster(1);
+    channels: "docs/channels.md", Start::Cluster(1);
+    history: "docs/history.md", Start::Cluster(1);
     monitoring: "docs/monitoring.md", Start::Cluster(1);
     moving: "docs/moving.md", Start::Cluster(3);
     networks: "docs/networks.md", Start::Cluster(2);
@@ -98,6 +101,7 @@ const PROSE: &[&str] = &[
     "docs/docker.md",
     "docs/resources.md",
     "docs/console.md",
+    "docs/reference/events.md",
     "docs/top.md",
     "docs/install.md",
     "docs/kubernetes-ingress.md",

@@ -72,6 +72,10 @@ pub const RESOURCES: &str = "noun/";
 pub const ISSUED: &str = "acme/issued/";
 /// The position in the event log that delivery has reached, by webhook name.
 pub const WEBHOOKS: &str = "webhook/";
+/// Alerts by id: those that fire, and those that resolved recently.
+pub const ALERTS: &str = "alert/";
+/// The thresholds and silences of alerts, by project id.
+pub const ALERT_RULES: &str = "alert-rules/";
 /// The key of the [`crate::cluster::keyring::Keyring`].
 pub const KEYRING: &str = "keyring";
 /// Encrypted credentials of ACME accounts, by a digest of the directory URL and e-mail address.

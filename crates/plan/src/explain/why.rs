@@ -389,6 +389,16 @@ fn explain_container(view: &ClusterView<'_>, spec: &ContainerSpec, one: Option<&
     why
 }
 
+/// Describes a server's liveness, as the predicate of a sentence about the server.
+pub(crate) const fn describe_liveness(liveness: Liveness) -> &'static str {
+    match liveness {
+        Liveness::Alive => "is up",
+        Liveness::Lost => "is lost: it does not respond, and its instances are replaced elsewhere",
+        Liveness::AgentAway => "has a silent agent on a machine that answers: it keeps what it has and gets nothing new",
+        Liveness::Unknown => "has not reported since the control plane started: nothing is decided about it yet",
+    }
+}
+
 fn explain_server(view: &ClusterView<'_>, index: usize) -> Explanation {
     let seen = &view.servers[index];
     let name = &seen.spec.name;
@@ -399,13 +409,8 @@ fn explain_server(view: &ClusterView<'_>, index: usize) -> Explanation {
         (Liveness::Alive, false) if seen.spec.cordoned => {
             "is cordoned: its instances stay, and only global jobs get new ones".to_owned()
         }
-        (Liveness::Alive, false) => "is up".to_owned(),
         (Liveness::Alive, true) => format!("is draining: {} still there", format_instance_count(host.instances)),
-        (Liveness::Lost, _) => "is lost: it does not respond, and its instances are replaced elsewhere".to_owned(),
-        (Liveness::AgentAway, _) => {
-            "has a silent agent on a machine that answers: it keeps what it has and gets nothing new".to_owned()
-        }
-        (Liveness::Unknown, _) => "has not reported since the control plane started: nothing is decided about it yet".to_owned(),
+        (liveness, _) => describe_liveness(liveness).to_owned(),
     };
     let facts = &seen.spec.facts;
     let mut lines = vec![

@@ -189,6 +189,6 @@ fn content_version(text: &ProjectedText) -> u64 {
 }
 
 /// Hashes the bytes with 64-bit FNV-1a (RFC 9923).
-fn fingerprint(text: &[u8]) -> u64 {
+pub(crate) fn fingerprint(text: &[u8]) -> u64 {
     text.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3))
 }

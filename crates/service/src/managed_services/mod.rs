@@ -24,7 +24,7 @@ use cluster::{Cluster, clock};
 use futures_util::future::join_all;
 use plan::{ChainBuilder, ProbeResults};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     net::SocketAddrV4,
     sync::{Arc, Mutex},
     time::Duration,
@@ -130,18 +130,22 @@ impl ManagedServices {
         let runs = view::record_containers(state, record);
         let picture = ChainBuilder { state, record, runs: &runs, host, now: cluster::clock::now() };
         let statuses = join_all(runs.iter().filter(|runs| runs.serves).map(|runs| self.status(&runs.name)));
-        let (statuses, probes) = tokio::join!(statuses, self.probe_backends(&picture));
+        let (statuses, probes) = tokio::join!(statuses, self.probe_backends(&picture, picture.probe_targets()));
         picture.build(&ProbeResults { statuses: statuses.into_iter().flatten().collect(), probes: probes.unwrap_or_default() })
     }
 
-    async fn status(&self, container: &Name) -> Option<(Name, Status)> {
+    pub(crate) async fn status(&self, container: &Name) -> Option<(Name, Status)> {
         let (_, output) = timeout(STATUS_TIMEOUT, self.run(container, "status", &[])).await.ok()?.ok()?;
         Some((container.clone(), serde_json::from_slice(&output).ok()?))
     }
 
     /// Probes the backends from where the load balancer itself connects: its container or its server.
-    async fn probe_backends(&self, picture: &ChainBuilder<'_>) -> Option<BTreeMap<SocketAddrV4, Outcome>> {
-        let (state, targets) = (picture.state, Some(picture.probe_targets()).filter(|targets| !targets.is_empty())?);
+    pub(crate) async fn probe_backends(
+        &self,
+        picture: &ChainBuilder<'_>,
+        targets: BTreeSet<SocketAddrV4>,
+    ) -> Option<BTreeMap<SocketAddrV4, Outcome>> {
+        let (state, targets) = (picture.state, Some(targets).filter(|targets| !targets.is_empty())?);
         let (server, from) = match state.forwards.get(&picture.record.name) {
             Some(own) => {
                 (state.servers.keys().find(|server| own.is_on(server) && state.liveness(server) == Liveness::Alive)?, None)

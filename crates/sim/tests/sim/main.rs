@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test")]
 
+mod alerts;
 mod commands;
 mod data_operations;
 mod faults;

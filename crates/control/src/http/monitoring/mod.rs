@@ -1,5 +1,6 @@
 //! Routes that report what the cluster does.
 
+pub mod alerts;
 pub mod diagnostics;
 pub mod events;
 pub mod metrics;
@@ -11,6 +12,7 @@ use axum::Router;
 
 pub fn routes() -> Router<ApiState> {
     Router::new()
+        .merge(alerts::routes())
         .merge(diagnostics::routes())
         .merge(events::routes())
         .merge(metrics::routes())

@@ -43,6 +43,7 @@ const TABLES: &[&[Operation]] = &[
     prune::OPERATIONS,
     rebalance::OPERATIONS,
     drill::OPERATIONS,
+    super::monitoring::alerts::OPERATIONS,
     super::access::audit::OPERATIONS,
     super::managed::discovery::OPERATIONS,
     super::machines::cluster_upgrade::OPERATIONS,

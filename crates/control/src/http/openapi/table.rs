@@ -167,6 +167,7 @@ pub const OPERATIONS: &[Operation] = &[
 /// The path parameters, each identified by the path prefix that ends with it.
 pub const PATH_PARAMETERS: &[PathParameter] = &[
     PathParameter::new::<String>("/v1/tokens/{id}", "The token's id, or its first characters."),
+    PathParameter::new::<String>("/v1/alerts/silences/{id}", "The silence."),
     PathParameter::new::<Name>("/v1/servers/{name}", "The server."),
     PathParameter::new::<Target>(
         "/v1/containers/{target}",

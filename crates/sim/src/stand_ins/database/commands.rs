@@ -31,6 +31,9 @@ impl Instance {
             ["shell", ..] if input.starts_with("CREATE DATABASE") => self.record_statement(input),
             // A query has no rows, so the stand-in tells a restore or a grant nothing about itself.
             ["shell", ..] => Ok(()),
+            ["status"] if self.volume.join(super::DISCONNECTED_FILE).exists() => {
+                output.write_all(br#"{"replicating": false}"#).await
+            }
             ["status"] => output.write_all(b"{}").await,
             ["catch_up"] => self.catch_up(),
             ["is_level"] => self.check_level(input),

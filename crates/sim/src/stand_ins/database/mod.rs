@@ -122,6 +122,11 @@ impl Instance {
         fs::write(self.volume.join(DISCONNECTED_FILE), "")
     }
 
+    /// Undoes [`Self::disconnect`].
+    pub fn reconnect(&self) -> io::Result<()> {
+        fs::remove_file(self.volume.join(DISCONNECTED_FILE))
+    }
+
     fn commit(&self, change: impl FnOnce(&mut Vec<String>)) -> io::Result<()> {
         if self.role() != "primary" || self.is_frozen() {
             return Err(io::Error::other("the instance accepts no writes"));

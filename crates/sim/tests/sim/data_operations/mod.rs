@@ -3,7 +3,7 @@
 mod backups;
 mod changes;
 mod dumps;
-mod fixtures;
+pub mod fixtures;
 mod promotion;
 mod restores;
 mod upgrades;

@@ -28,6 +28,7 @@ pub const SPECS: &[(&str, &str)] = &[
     ("secrets", "SECRET"),
     ("stacks", r#"{"objects": [{"kind": "config", "name": "part", "spec": {"text": "hunter2"}}]}"#),
     ("vservices", r#"{"ports": [{"port": 80}]}"#),
+    ("channels", r#"{"type": "slack", "url": "http://127.0.0.1:9/in"}"#),
     ("webhooks", r#"{"url": "http://127.0.0.1:9/in", "secret": SIGNING, "events": ["server"]}"#),
     ("webservers", r#"{"server": "s1", "image": {"name": "tiny"}}"#),
     ("sites", r#"{"backend": "job:theirs:80"}"#),

@@ -219,6 +219,16 @@ fn workload_name<'a>(state: &ClusterState, host: &'a str) -> Option<&'a str> {
     (rest == "app" || rest == domain(state)).then_some(name)
 }
 
+/// Returns the job or container that a backend names, if it exists.
+pub(crate) fn named_workload<'a>(state: &'a ClusterState, backend: &Backend) -> Option<&'a Name> {
+    let name = match &backend.place {
+        BackendTarget::Job(name, _) => name.as_str(),
+        BackendTarget::Host(host, _) => workload_name(state, host)?,
+        BackendTarget::Address(_) | BackendTarget::Service(..) | BackendTarget::Vservice(..) => return None,
+    };
+    state.jobs.get(name).map(|job| &job.name).or_else(|| state.containers.get(name).map(|container| &container.name))
+}
+
 /// Extracts the service name `minio` from the host names `minio.consul` and `minio.service.consul`.
 fn service_name(host: &str) -> Option<Name> {
     host.strip_suffix(".service.consul").or(host.strip_suffix(".consul"))?.parse().ok()

@@ -42,8 +42,11 @@ pub fn plant(lab: &Lab) {
         planter.plant_blob();
         planter.plant_discovery();
         planter.plant_failures();
+        planter.run("alert settings --fire-after 0s").unwrap();
+        planter.run("alert silence @-job --for 1h --comment @").unwrap();
     }
-    advance(Duration::from_secs(2));
+    // Alerts fire at the next evaluation.
+    advance(Duration::from_secs(16));
 }
 
 struct Planter<'a> {

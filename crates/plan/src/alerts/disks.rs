@@ -1,0 +1,109 @@
+//! Detects disks and volumes that are full, or soon will be.
+
+use super::{AlertKey, Detection, Inputs, Symptom};
+use api::{
+    Bytes, Span, Timestamp,
+    alert::{AlertSettings, Condition},
+    object::ObjectKind,
+};
+
+/// A forecast needs growth in each of three periods of this length, so that one large download does not fire an alert.
+const PERIOD: Span = Span::seconds(600);
+const PERIODS: u64 = 3;
+/// How many percentage points below its threshold an alert resolves.
+const MARGIN: u8 = 2;
+
+/// One measurement of a disk. `used` is 0 if an older agent does not report it.
+#[derive(Clone, Copy, Debug)]
+pub struct DiskSample {
+    pub at: Timestamp,
+    pub used: Bytes,
+    pub free: Bytes,
+}
+
+/// The recent measurements of one disk, oldest first. It is empty while the disk cannot be measured.
+#[derive(Clone, Debug, Default)]
+pub struct DiskTrend(Vec<DiskSample>);
+
+impl DiskTrend {
+    pub fn record(&mut self, sample: Option<DiskSample>) {
+        self.0.retain(|old| sample.is_some_and(|new| new.at.since(old.at).0 <= PERIOD.0 * (PERIODS + 1)));
+        self.0.extend(sample);
+    }
+
+    /// Returns the time until the disk is full. An alert that fires needs only growth over all samples, because a new leader has
+    /// few of them.
+    fn time_left(&self, is_firing: bool) -> Option<Span> {
+        let last = self.0.last()?;
+        let at_rate = |from: &DiskSample, to: &DiskSample| {
+            let scaled = u128::from(last.free.0) * u128::from(to.at.since(from.at).0);
+            u64::try_from(scaled.checked_div(from.free.0.checked_sub(to.free.0)?.into())?).ok().map(Span)
+        };
+        if is_firing {
+            return at_rate(self.0.first()?, last);
+        }
+        let before = |periods: u64| self.0.iter().rfind(|old| last.at.since(old.at).0 >= PERIOD.0 * periods);
+        (0..PERIODS).try_fold(Span(0), |longest, back| Some(longest.max(at_rate(before(back + 1)?, before(back)?)?)))
+    }
+
+    fn problem(&self, settings: &AlertSettings, is_firing: bool) -> Option<(&'static str, String)> {
+        let DiskSample { used, free, .. } = *self.0.last()?;
+        let percent = used.0.saturating_mul(100).checked_div(used.0.saturating_add(free.0))?;
+        if percent + u64::from(if is_firing { MARGIN } else { 0 }) >= settings.disk_percent.into() {
+            return Some((
+                if percent >= 99 { "is full" } else { "is nearly full" },
+                format!("{percent} % is used, and {free} is free"),
+            ));
+        }
+        let limit = settings.disk_full_within.0.saturating_mul(if is_firing { 2 } else { 1 });
+        let minutes = self.time_left(is_firing).filter(|left| left.0 < limit)?.0.div_ceil(60_000);
+        Some(("will soon be full", format!("{free} is free, which lasts for {minutes} minutes at the present rate")))
+    }
+}
+
+pub(super) fn detect(inputs: &Inputs<'_>, found: &mut Detection) {
+    for (object, trend) in &inputs.observed.disks {
+        let (key, name) = (AlertKey::new(Condition::DiskFull, object.clone()), &object.name);
+        if let Some((what, cause)) = trend.problem(&(inputs.settings)(key.project), inputs.firing.contains(&key)) {
+            let symptom = if object.kind == ObjectKind::Server {
+                Symptom::new(format!("the disk of {name} {what}"), cause, "roost image prune --dry-run".to_owned())
+            } else {
+                Symptom::new(format!("volume {name} {what}"), cause, format!("roost volume show {name}"))
+            };
+            found.symptoms.insert(key, symptom);
+        } else if trend.0.len() < 2 {
+            found.unknown.insert(key);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Judges a disk of 1,000 GB after each minute, and returns the last problem that it had.
+    fn problem(minutes: u64, is_firing: bool, used: impl Fn(u64) -> u64) -> Option<&'static str> {
+        let (mut trend, mut last) = (DiskTrend::default(), None);
+        for minute in 0..minutes {
+            let (used, free) = (Bytes(used(minute) << 30), Bytes((1_000 - used(minute)) << 30));
+            trend.record(Some(DiskSample { at: Timestamp(minute * 60_000), used, free }));
+            last = trend.problem(&AlertSettings::default(), is_firing).map(|(what, _)| what).or(last);
+        }
+        last
+    }
+
+    #[test]
+    fn only_steady_growth_is_forecast() {
+        assert_eq!(problem(60, false, |minute| 400 + minute * 2), Some("will soon be full"));
+        assert_eq!(problem(60, false, |minute| 400 + minute), None, "nine hours are left");
+        assert_eq!(problem(90, false, |minute| 400 + minute / 5 + if minute > 40 { 400 } else { 0 }), None, "one download");
+        assert_eq!(problem(90, false, |minute| 400 + minute % 15 * 20), None, "a log that is rotated");
+    }
+
+    #[test]
+    fn a_firing_alert_survives_a_small_drop_and_a_short_history() {
+        assert_eq!([false, true].map(|firing| problem(2, firing, |_| 890)), [None, Some("is nearly full")]);
+        assert_eq!([false, true].map(|firing| problem(2, firing, |minute| 400 + minute * 2)), [None, Some("will soon be full")]);
+        assert_eq!(problem(2, true, |_| 870), None);
+    }
+}

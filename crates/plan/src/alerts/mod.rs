@@ -1,0 +1,123 @@
+//! Decides which alerts fire. [`detect`] lists what is wrong at one moment, and [`Tracker`] turns what lasts into alerts.
+
+mod data;
+mod disks;
+mod sites;
+mod tracker;
+mod workloads;
+
+pub use disks::{DiskSample, DiskTrend};
+pub use sites::probe_targets;
+pub use tracker::{AlertRecord, Tracker};
+
+use api::{
+    ClusterState, Name, Timestamp,
+    alert::{AlertSettings, Condition},
+    backup::BackupView,
+    cluster::server::Liveness,
+    network::{connectivity::Outcome, request_chain::Status},
+    object::{ObjectKind, ObjectRef},
+    project::ProjectId,
+    resource::frontend::https::CertificateView,
+};
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddrV4,
+};
+
+/// Identifies a problem. At most one alert fires for each key.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct AlertKey {
+    pub condition: Condition,
+    pub project: ProjectId,
+    pub object: ObjectRef,
+}
+
+impl AlertKey {
+    fn new(condition: Condition, object: ObjectRef) -> Self {
+        Self { condition, project: ProjectId::of(&object.name), object }
+    }
+
+    /// Returns the key under which a project is told about a lost server.
+    fn lost_server(server: &Name, project: ProjectId) -> Self {
+        Self { condition: Condition::ServerLost, project, object: ObjectRef::new(ObjectKind::Server, server) }
+    }
+}
+
+/// A problem at one moment.
+#[derive(Clone, Debug, Default)]
+pub struct Symptom {
+    pub summary: String,
+    pub cause: String,
+    pub next_command: String,
+    /// The job or container whose explanation completes the cause. Explaining is slow, so it waits until the alert fires.
+    pub workload: Option<Name>,
+    /// The problem that this one follows from.
+    pub root: Option<AlertKey>,
+    /// Effects that have no condition of their own.
+    pub consequences: Vec<String>,
+}
+
+impl Symptom {
+    fn new(summary: String, cause: String, next_command: String) -> Self {
+        Self { summary, cause, next_command, ..Self::default() }
+    }
+}
+
+/// All problems at one moment.
+#[derive(Debug, Default)]
+pub struct Detection {
+    pub symptoms: BTreeMap<AlertKey, Symptom>,
+    /// What could not be checked. Such an alert neither fires nor resolves.
+    pub unknown: BTreeSet<AlertKey>,
+}
+
+/// The measurements that are not part of the cluster state.
+#[derive(Default)]
+pub struct Observations {
+    pub backups: Vec<BackupView>,
+    pub certificates: Vec<CertificateView>,
+    pub disks: BTreeMap<ObjectRef, DiskTrend>,
+    /// Whether backends accept connections, by web server.
+    pub probes: BTreeMap<Name, BTreeMap<SocketAddrV4, Outcome>>,
+    /// The status of each database's replica, if it answered.
+    pub replicas: BTreeMap<Name, Status>,
+    /// The responses, and the 5xx responses, of the last five minutes by the stored name of the site.
+    pub responses: BTreeMap<String, (u64, u64)>,
+}
+
+/// What [`detect`] decides from.
+pub struct Inputs<'a> {
+    pub state: &'a ClusterState,
+    pub observed: &'a Observations,
+    pub settings: &'a dyn Fn(ProjectId) -> AlertSettings,
+    /// The alerts that fire. Their thresholds are lower, so that a value near a threshold does not fire repeatedly.
+    pub firing: &'a BTreeSet<AlertKey>,
+    /// The time on the cluster's clock.
+    pub now: Timestamp,
+    /// The time on the machine's clock, which certificates are compared with.
+    pub wall: Timestamp,
+}
+
+impl Inputs<'_> {
+    fn is_silent(&self, server: &Name) -> bool {
+        matches!(self.state.liveness(server), Liveness::Lost | Liveness::AgentAway) && self.state.servers.contains_key(server)
+    }
+
+    /// Returns the key of the server's alert in a project, if the server does not respond.
+    fn lost(&self, server: &Name, project: ProjectId) -> Option<AlertKey> {
+        self.is_silent(server).then(|| AlertKey::lost_server(server, project))
+    }
+}
+
+/// Lists everything that is wrong now.
+pub fn detect(inputs: &Inputs<'_>) -> Detection {
+    let mut found = Detection::default();
+    workloads::detect(inputs, &mut found);
+    sites::detect(inputs, &mut found);
+    disks::detect(inputs, &mut found);
+    data::detect(inputs, &mut found);
+    workloads::add_lost_servers(inputs, &mut found);
+    found
+}
