@@ -47,6 +47,25 @@ fn invalid_channels_are_rejected() {
 }
 
 #[test]
+fn a_deployer_cannot_add_redirect_or_delete_a_channel() {
+    up(1, |lab| {
+        for line in ["project add shop", "user add alice", "user grant alice deployer --project shop"] {
+            ok(lab, line);
+        }
+        lab.laptop("context add --name alice").stdin(ok(lab, "token create --user alice --link").stdout).run().assert_code(0);
+        let chat = Receiver::start();
+        ok(lab, &format!("--project shop channel add ops slack {}", chat.url));
+        let deployer = |line: &str| lab.laptop(&format!("--context alice --project shop channel {line}")).run();
+        for line in ["add x slack http://127.0.0.1:9/a", "set ops --url http://127.0.0.1:9/a", "set ops --logs", "delete ops"] {
+            let out = deployer(line);
+            assert!(out.code != 0 && out.stderr.contains("the manager calls the URL"), "{out}");
+        }
+        deployer("test ops").assert_code(0);
+        assert!(chat.requests()[0].body.contains("/shop] TEST: channel ops receives"), "{:?}", chat.requests());
+    });
+}
+
+#[test]
 fn credentials_from_a_stack_file_are_used_and_never_shown() {
     up(1, |lab| {
         let (service, file) = (Receiver::start(), lab.files().join("stack.yaml"));
