@@ -15,6 +15,8 @@ use std::{
 
 /// The number of attempts to remove a directory that a process may still be writing to.
 const MAX_REMOVE_ATTEMPTS: u32 = 5;
+/// The number of files that are removed at once.
+const REMOVE_THREADS: usize = 32;
 
 /// Kills a sandbox's processes and removes all its resources except the lock. Succeeds if they are already gone.
 pub fn destroy(layout: &Layout) -> Result<()> {
@@ -29,7 +31,26 @@ pub fn destroy(layout: &Layout) -> Result<()> {
         groups.remove(&layout.cgroup)?;
     }
     unmount_below(&layout.dir)?;
+    empty_in_parallel(&[&layout.dir]);
     remove_dir(&layout.dir)
+}
+
+/// Removes what it can from directories that no process uses. On a disk that discards each freed block at once, a single thread
+/// would wait for minutes.
+fn empty_in_parallel(dirs: &[&Path]) {
+    let listed = dirs.iter().filter(|dir| !dir.is_symlink()).filter_map(|dir| fs::read_dir(dir).ok()).flatten().flatten();
+    let entries: Vec<_> = listed.map(|entry| (entry.path(), entry.file_type().is_ok_and(|kind| kind.is_dir()))).collect();
+    if entries.is_empty() {
+        return;
+    }
+    empty_in_parallel(&entries.iter().filter(|(_, is_dir)| *is_dir).map(|(path, _)| path.as_path()).collect::<Vec<_>>());
+    let remove = |(path, is_dir): &(PathBuf, bool)| drop(if *is_dir { fs::remove_dir(path) } else { fs::remove_file(path) });
+    std::thread::scope(|scope| {
+        for part in entries.chunks(entries.len().div_ceil(REMOVE_THREADS)) {
+            // The caller removes what is left, and reports why it cannot.
+            let _ = std::thread::Builder::new().spawn_scoped(scope, move || part.iter().for_each(remove));
+        }
+    });
 }
 
 /// Removes the lock file, and the base directory if this was the last sandbox.
@@ -86,6 +107,19 @@ fn unescape(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn emptying_a_directory_follows_no_link() {
+        let top = tempfile::tempdir().unwrap();
+        let [inside, outside] = ["inside", "outside"].map(|name| top.path().join(name));
+        for dir in [inside.join("a/b"), outside.clone()] {
+            fs::create_dir_all(&dir).unwrap();
+            fs::write(dir.join("file"), "").unwrap();
+        }
+        std::os::unix::fs::symlink(&outside, inside.join("a/link")).unwrap();
+        empty_in_parallel(&[&inside]);
+        assert_eq!([inside, outside].map(|dir| fs::read_dir(dir).unwrap().count()), [0, 1]);
+    }
 
     #[test]
     fn only_mounts_below_the_directory() {
