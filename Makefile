@@ -103,7 +103,10 @@ endef
 check: lint ## Check a change without root or sandboxes: formatting, tidy, clippy, unit tests and the simulation
 	$(call run_tests,$(CHECK),$(shell expr $$(nproc) + 1),$(CHECK_SKIP))
 
-test: packages browser vm helm lint ## Check everything: what make check does, script linters, kernel tests and black-box tests
+# Installing the tests' programs mostly waits for the network and the disk, so it runs beside the build.
+test: ## Check everything: what make check does, script linters, kernel tests and black-box tests
+	@.ci/packages packages.txt Building
+	@$(MAKE) packages browser vm helm & status=0; $(MAKE) lint || status=$$?; wait $$!; exit $$status
 	@$(STEP) "script linters" .ci/lint-scripts $(TARGET_DIR)/ruff
 	$(call run_tests,--workspace,$(TESTS),$(SKIP) $(if $(HAS_HELM),,--skip helm_manages))
 
