@@ -7,6 +7,7 @@ pub mod alert;
 pub mod cluster;
 mod codecs;
 pub mod drill;
+pub mod env_file;
 pub mod history;
 pub mod object;
 pub mod operation;

@@ -1,7 +1,7 @@
 //! The flags that correct Autopilot's guesses. The main job remembers them in annotations, so later runs need not repeat them.
 
 use crate::{
-    cluster::{Deployed, PREFIX, SOURCE},
+    cluster::{Deployed, PREFIX, SOURCE, is_one_image},
     source::Task,
 };
 use api::{
@@ -9,6 +9,7 @@ use api::{
     backup::Location,
     resource::{Kind, Site},
     spec::{Guard, validate},
+    stack::ApplicationView,
 };
 use clap::{Args, builder::BoolishValueParser, value_parser};
 use schemars::JsonSchema;
@@ -303,6 +304,12 @@ impl Choices {
     pub(crate) fn tasks(&self) -> Result<BTreeMap<String, Task>> {
         pairs(&self.schedules).map(|(name, line)| Ok((name.to_owned(), Task::parse(name, line)?))).collect()
     }
+}
+
+/// Describes an application by the annotations of its main job. Returns `None` for any other job.
+pub fn describe(job: &str, annotations: &BTreeMap<String, String>) -> Option<ApplicationView> {
+    let (source, variables) = (annotations.get(SOURCE)?.clone(), Notes(annotations.clone()).list("env"));
+    Some(ApplicationView { job: job.to_owned(), is_configurable: is_one_image(&source), source, variables })
 }
 
 fn pairs(entries: &[String]) -> impl Iterator<Item = (&str, &str)> {

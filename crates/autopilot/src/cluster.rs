@@ -18,6 +18,14 @@ pub const SOURCE: &str = StackOrigin::ANNOTATION;
 /// The annotation that marks the config with the [`Commands`].
 pub const COMMANDS: &str = "autopilot/commands";
 
+/// The origin of an application that is built from a folder or a commit.
+pub const FOLDER: &str = "Dockerfile";
+
+/// Whether an application of this origin consists of one image, so that its stack can be worked out again without the source.
+pub fn is_one_image(origin: &str) -> bool {
+    origin == FOLDER || origin.starts_with("image ")
+}
+
 /// The objects of the application's stack, as an export has them.
 #[derive(Clone, Default)]
 pub struct Deployed(pub Vec<StackObject>);

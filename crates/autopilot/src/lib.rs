@@ -11,8 +11,8 @@ pub mod preview;
 mod request;
 pub mod source;
 
-pub use choices::Choices;
+pub use choices::{Choices, describe};
 pub use cluster::{ClusterFacts, Deployed, data_server};
 pub use design::{Design, design, main_service, managed_engine, parts, repository};
 pub use facts::{BackupKeys, Certificate, ComposeProject, Facts, Image, Input};
-pub use request::{DesignRequest, Source, check_name};
+pub use request::{DesignRequest, FirstDeployment, Source, check_name};

@@ -1,12 +1,15 @@
 //! The request for an application's design, and its conversion to facts.
 
 use crate::{BackupKeys, Certificate, Choices, ClusterFacts, ComposeProject, Facts, Image, Input, source::Files};
-use api::{Error, Name, Result, image::ImageConfig};
+use api::{Error, Name, Result, image::ImageConfig, resource::Acme};
 use catalogue::Catalogue;
 use clap::Parser;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    num::NonZeroU16,
+};
 
 /// The longest name of an application. The names of its parts are longer by a suffix.
 const NAME_MAX: usize = 40;
@@ -29,6 +32,40 @@ pub struct DesignRequest {
     pub keys: Option<BackupKeys>,
     /// Leaves out the default images of managed services, as an export does.
     pub omit_defaults: bool,
+}
+
+/// The settings with which the first commit of a followed repository is deployed.
+#[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct FirstDeployment {
+    /// The host name of the application's site. `http://HOST` has no certificate, and `none` means no site.
+    pub url: Option<String>,
+    /// Orders the site's certificate from this CA. Default: a self-signed certificate.
+    pub acme: Option<Acme>,
+    /// The port at which the application answers HTTP. Default: Autopilot's choice.
+    pub port: Option<NonZeroU16>,
+    /// The environment variables. Those that look like credentials are stored as secrets.
+    pub variables: BTreeMap<String, String>,
+}
+
+impl FirstDeployment {
+    /// Completes the settings with those of an earlier attempt.
+    #[must_use]
+    pub fn or(self, mut earlier: Self) -> Self {
+        earlier.variables.extend(self.variables);
+        let acme = self.acme.or(earlier.acme.filter(|_| self.url.is_none()));
+        Self { url: self.url.or(earlier.url), acme, port: self.port.or(earlier.port), variables: earlier.variables }
+    }
+
+    /// Checks the settings, and returns the request for the first design.
+    pub fn to_request(&self) -> Result<DesignRequest> {
+        let Self { url, acme, port, variables } = self.clone();
+        let choices = Choices { url: Vec::from_iter(url), port: port.map(NonZeroU16::get), variables, ..Choices::default() };
+        if choices.addresses()?.iter().all(|address| !address.is_secure) && acme.is_some() {
+            return Err(Error::usage("a certificate needs a host name, without http://"));
+        }
+        Ok(DesignRequest { choices, certificate: Certificate { acme, ..Certificate::default() }, ..DesignRequest::default() })
+    }
 }
 
 /// What an application is made from.
@@ -73,7 +110,7 @@ pub fn check_name(name: &Name) -> Result<()> {
 
 impl Source {
     /// The origin of an application that is built from a folder or a commit.
-    pub const FOLDER: &str = "Dockerfile";
+    pub const FOLDER: &str = crate::cluster::FOLDER;
     /// The origin of an application that is made from a Compose file.
     pub const COMPOSE: &str = "Compose file";
 
@@ -155,7 +192,7 @@ impl DesignRequest {
 fn deployed(name: &Name, cluster: &ClusterFacts, find: &dyn Fn(&str) -> Option<ImageConfig>) -> Result<(String, Input)> {
     let missing = || Error::not_found(format!("Autopilot has deployed no application {name}")).hint("name its source too");
     let (origin, job) = cluster.own.origin().zip(cluster.own.main_definition()).ok_or_else(missing)?;
-    if origin != Source::FOLDER && !origin.starts_with("image ") {
+    if !crate::cluster::is_one_image(origin) {
         return Err(Error::usage(format!("the settings of {name} come from its source ({origin}), so name that too")));
     }
     let image = job.template.containers.into_iter().next().ok_or_else(missing)?.image.name;

@@ -46,6 +46,8 @@ pub struct Prompt {
     pub title: String,
     /// What the action does, and what it would lose.
     pub explanation: String,
+    /// What the page shows above the form, such as warnings.
+    pub blocks: Vec<Block>,
     pub fields: Vec<Field>,
     /// The name that the user must type, because the action deletes data.
     pub confirmation: Option<String>,
@@ -63,6 +65,12 @@ pub struct Change {
     pub body: Value,
     /// The words of the equivalent command after the program's name, without `--project` and without secrets.
     pub command: Vec<String>,
+    /// The words of a command that has to run before that one.
+    pub earlier_command: Vec<String>,
+    /// A token that the user has typed, which is sent in place of the session's.
+    pub credential: Option<String>,
+    /// The changed values, as lines of a diff. By default, a preview compares the form's fields with their current values.
+    pub difference: Option<Vec<String>>,
     /// For a route without a dry run, what the preview shows instead. The preview then sends nothing.
     pub description: Option<String>,
     /// By default, a preview shows the lines of the response's summary.
@@ -71,8 +79,10 @@ pub struct Change {
     pub result: Option<fn(&Value) -> Vec<Block>>,
     /// The page to open afterwards. By default it is that of the operation in the response, or else [`Prompt::back`].
     pub next: Option<String>,
-    /// Warnings that the preview shows.
+    /// Remarks that the preview shows.
     pub notes: Vec<String>,
+    /// Warnings about the input. They are shown in the preview, and also after the change.
+    pub warnings: Vec<String>,
 }
 
 impl Change {

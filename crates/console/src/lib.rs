@@ -2,6 +2,7 @@
 
 mod action;
 mod context;
+mod difference;
 mod screens;
 mod server;
 

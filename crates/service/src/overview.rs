@@ -6,6 +6,7 @@ use api::{
     ClusterState, Name, Target,
     cluster::server::Liveness,
     plan::{Owner, Placement},
+    project::ProjectScope,
     report::Report,
     view::{
         InstanceDiagnosis, InstanceState, Problem,
@@ -13,7 +14,7 @@ use api::{
     },
 };
 use plan::diagnosis::{self, Finding};
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 /// The most problems that are explained. An explanation may try a placement.
 const MAX_PROBLEMS: usize = 6;
@@ -91,7 +92,15 @@ fn summary(owner: Owner<'_>, placement: &Placement, diagnosis: InstanceDiagnosis
     InstanceSummary { name: owner.instance_name(placement), state, diagnosis: Some(diagnosis) }
 }
 
-/// Summarises the caller's project.
+fn count_by_project(state: &ClusterState, problems: &[(Problem, &Name)]) -> BTreeMap<String, usize> {
+    let mut counts = BTreeMap::new();
+    for project in problems.iter().filter_map(|(_, name)| state.projects.name_of(name.project())) {
+        *counts.entry(project.to_owned()).or_default() += 1;
+    }
+    counts
+}
+
+/// Summarises the caller's project, or all projects if the caller has selected them.
 pub fn summarise(state: &ClusterState, explainer: &Explainer, actor: &Actor, query: &OverviewQuery) -> Overview {
     let mut survey = Survey::new(state, query.brief);
     let problems = survey.count_all(state, actor);
@@ -128,6 +137,7 @@ pub fn summarise(state: &ClusterState, explainer: &Explainer, actor: &Actor, que
         instances: survey.expected,
         healthy: survey.servers.values().map(|tally| tally.counts[2]).sum(),
         problem_count: problems.len(),
+        problems_by_project: if actor.scope == ProjectScope::All { count_by_project(state, &problems) } else { BTreeMap::new() },
         problems: explained.collect(),
         server_count: servers.len(),
         lost_servers: servers.iter().filter(|(_, tally)| tally.liveness == Liveness::Lost).count(),

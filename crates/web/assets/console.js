@@ -119,7 +119,7 @@ function guardAction(form) {
 }
 
 /**
- * Offers the file that this tab last sent for the stack, because the manager cannot export one that it has rolled back.
+ * Offers the file that this tab last sent for the stack, because a change that fails while it fetches images leaves no revision.
  * @param {HTMLElement} form
  * @param {HTMLTextAreaElement} file
  */
@@ -135,7 +135,7 @@ function keepSentFile(form, file) {
     file.value = text;
     file.dispatchEvent(new Event("input", { bubbles: true }));
   });
-  file.parentElement?.appendChild(document.createElement("div")).append(button);
+  file.closest(".field")?.appendChild(document.createElement("div")).append(button);
 }
 
 /** @param {HTMLElement} form */
@@ -196,11 +196,15 @@ addEventListener("pageshow", ({ persisted }) => persisted && filters?.reset());
 
 document.addEventListener("click", ({ target }) => {
   if (target instanceof Element && target.matches("[data-copy]")) copy(target);
+  if (target instanceof Element && !target.closest("#more")) document.getElementById("more")?.removeAttribute("open");
 });
 byId("menu").addEventListener("click", () => {
   byId("menu").setAttribute("aria-expanded", String(byId("sidebar").classList.toggle("open")));
 });
 byId("sign-out").addEventListener("click", () => fetch("/sign-out", { method: "POST" }).finally(() => location.assign("/")));
+
+// A choice within a section, such as the period of its charts, keeps the page at that section.
+if (new URLSearchParams(location.search).has("period")) document.querySelector(".choices")?.closest("section")?.scrollIntoView();
 
 const stackFile = document.getElementById("field-file");
 if (stackFile instanceof HTMLTextAreaElement) keepSentFile(byId("action"), stackFile);

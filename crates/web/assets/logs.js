@@ -1,6 +1,6 @@
 // The log viewer. While it is paused, its rows stay as they are, and new lines are only counted and buffered.
 
-/** @typedef {{kind: string, at: number, name: string, instance: string | null, stderr: boolean, text: string}} Entry */
+/** @typedef {{kind: string, at: number, name: string, instance: string | null, stderr: boolean, text: string, parts?: [string, string][]}} Entry */
 /** @typedef {Map<string | null, {at: number, count: number}>} Positions Each instance's latest time, and its lines with that time. */
 
 const MAX_LINES = 2000, MAX_CHARACTERS = 500_000;
@@ -8,7 +8,7 @@ const MAX_LINES = 2000, MAX_CHARACTERS = 500_000;
 const DRAW_MS = 200, RETRY_MS = 1000, OVERLAP_MS = 5000, SILENCE_MS = 50_000;
 // A stopped container may start again, so an ended log is read again after a pause that grows to MAX_RECHECK_MS.
 const END = "End of the log", MAX_RECHECK_MS = 10_000;
-// Terminal control sequences, as the server writes them.
+// Terminal control sequences other than colours, as the server writes them.
 const SEQUENCE = /\\u\{1b\}\[[\d;:?]*[A-Za-z]/g, RETURN = /(\\u\{d\})+/g;
 const [view, status, warning, follow, wrap, plain] = ["log", "log-status", "log-warning", "log-follow", "log-wrap", "log-plain"]
   .map((id) => /** @type {HTMLInputElement} */ (document.getElementById(id)));
@@ -40,11 +40,14 @@ function add(line, repeated) {
 }
 
 /** @param {Entry} line */
-function row({ at, name, stderr, text }) {
+function row({ at, name, stderr, text, parts = [["", text]] }) {
   const element = document.createElement("div"), origin = document.createElement("span");
   origin.textContent = `${new Date(at).toISOString().slice(0, -1).replace("T", " ")} ${name && `${name} `}${stderr ? "stderr " : ""}`;
   if (stderr) element.className = "log-stderr";
-  element.append(origin, plain.checked ? text.replace(SEQUENCE, "").replace(RETURN, "\n") : text);
+  element.append(origin, ...parts.map(([className, part]) => {
+    const textContent = plain.checked ? part.replace(SEQUENCE, "").replace(RETURN, "\n") : part;
+    return className ? Object.assign(document.createElement("samp"), { className, textContent }) : textContent;
+  }));
   return element;
 }
 

@@ -15,6 +15,7 @@ pub struct Asset {
 static FILES: &[(&str, &[u8])] = &[
     ("console.css", include_bytes!("../assets/console.css")),
     ("console.js", include_bytes!("../assets/console.js")),
+    ("editor.js", include_bytes!("../assets/editor.js")),
     ("icon.svg", include_bytes!("../assets/icon.svg")),
     ("keyboard.js", include_bytes!("../assets/keyboard.js")),
     ("logs.js", include_bytes!("../assets/logs.js")),

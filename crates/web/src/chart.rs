@@ -10,39 +10,38 @@ use crate::table::Tone;
 #[template(path = "chart.html")]
 pub struct Plot<'a> {
     chart: &'a Chart,
-    line: String,
+    means: String,
+    peaks: String,
     limit: Option<f64>,
     top: f64,
     middle: f64,
     peak: f64,
     latest: Option<f64>,
     unit: String,
-    since: String,
-    until: String,
 }
 
 impl HtmlSafe for Plot<'_> {}
 
 pub fn plot(chart: &Chart) -> Plot<'_> {
-    let points: Vec<_> = chart.points.iter().filter(|point| point.1.is_finite()).collect();
-    let start = points.first().map_or(0, |point| point.0);
-    let millis = points.last().map_or(0, |point| point.0.saturating_sub(start));
-    let peak = points.iter().map(|point| point.1).fold(0.0, f64::max);
+    let peak = chart.steps.iter().flatten().map(|step| step[1]).fold(0.0, f64::max);
     let top = axis_top(peak.max(chart.limit.unwrap_or(0.0)));
-    let y = |value: f64| percent(&(1.0 - value / top));
-    let x = |time: u64| percent(&(time.saturating_sub(start) as f64 / millis as f64));
-    let latest = points.last().map(|point| point.1);
-    let mut line: Vec<_> = points.iter().map(|point| format!("{},{}", x(point.0), y(point.1))).collect();
-    line.extend(latest.filter(|_| millis == 0).map(|value| format!("100,{}", y(value))));
+    let latest = chart.steps.iter().flatten().next_back().map(|step| step[0]);
     let unit = if chart.unit.starts_with(char::is_alphabetic) { format!(" {}", chart.unit) } else { chart.unit.clone() };
-    let (since, until) = (if millis == 0 { String::new() } else { clock(start) }, clock(start + millis));
-    Plot { chart, line: line.join(" "), limit: chart.limit.map(y), top, middle: top / 2.0, peak, latest, unit, since, until }
-}
-
-/// Returns the time of day in UTC.
-fn clock(millis: u64) -> String {
-    let seconds = millis / 1000;
-    format!("{:02}:{:02}:{:02}", seconds / 3600 % 24, seconds / 60 % 60, seconds % 60)
+    let (mut means, mut peaks, mut index) = (String::new(), String::new(), 0);
+    let (x, y) = (|index: usize| percent(&(index as f64 / chart.steps.len() as f64)), |value: f64| percent(&(1.0 - value / top)));
+    // Steps without a measurement leave a gap.
+    for run in chart.steps.split(Option::is_none) {
+        let line = |which: usize| {
+            let points = run.iter().flatten().zip(index..).map(|(step, index)| format!("{},{}", x(index), y(step[which])));
+            format!("{}H{}", Vec::from_iter(points).join(" "), x(index + run.len()))
+        };
+        if !run.is_empty() {
+            means += &format!("M{}", line(0));
+            peaks += &format!("M{},100 {}V100", x(index), line(1));
+        }
+        index += run.len() + 1;
+    }
+    Plot { chart, means, peaks, limit: chart.limit.map(y), top, middle: top / 2.0, peak, latest, unit }
 }
 
 /// Returns a round number that is at least the value. Its half is whole, so small variations of an idle workload stay flat.

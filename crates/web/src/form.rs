@@ -6,8 +6,12 @@ pub enum Input {
     Line,
     Number,
     Password,
-    /// Several lines in a fixed-width font, such as a file.
+    /// A few lines in a fixed-width font.
     Lines,
+    /// A file with line numbers. The lines that messages mention with this file name are marked.
+    Editor(String),
+    /// A variable that can be changed or removed. It posts `value-<name>`, `remove-<name>`, and its first value as `was-<name>`.
+    Variable,
     /// A check box. Its value is `true` or empty.
     Check,
     /// Pairs of a value and its label.
@@ -23,6 +27,8 @@ pub struct Field {
     pub value: String,
     pub help: String,
     pub is_required: bool,
+    /// Whether the value is what the cluster has now, and not a proposal. A preview compares the two.
+    pub is_current: bool,
 }
 
 impl Field {
@@ -33,6 +39,12 @@ impl Field {
     #[must_use]
     pub fn value(self, value: impl ToString) -> Self {
         Self { value: value.to_string(), ..self }
+    }
+
+    /// Sets the value to what the cluster has now.
+    #[must_use]
+    pub fn current(self, value: impl ToString) -> Self {
+        Self { is_current: true, ..self.value(value) }
     }
 
     #[must_use]

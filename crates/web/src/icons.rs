@@ -3,6 +3,12 @@
 pub fn icon(href: &str) -> &'static str {
     match href.split('?').next().unwrap_or_default() {
         "/" => "M4 4h6v8H4zM14 4h6v4h-6zM14 12h6v8h-6zM4 16h6v4H4z",
+        "/applications" => "M3 4h18v16H3zM3 9h18M10 12l-2 2.5 2 2.5M14 12l2 2.5-2 2.5",
+        "/alerts" => "M4 17h16l-2-3V9a6 6 0 00-12 0v5zM10 21h4",
+        "/secrets" => "M5 11h14v10H5zM8 11V7a4 4 0 018 0v4",
+        "/configs" => "M5 3h9l5 5v13H5zM9 12h6M9 16h6",
+        "/projects" => "M3 5h7l2 3h9v12H3z",
+        "/tokens" => "M3 12a4 4 0 108 0 4 4 0 10-8 0M11 12h10v4M17 12v3",
         "/jobs" => "M3 8h18v12H3zM9 8V4h6v4M3 13h18",
         "/containers" => "M12 3l8 4v10l-8 4-8-4V7zM4 7l8 4 8-4M12 11v10",
         "/servers" => "M3 4h18v6H3zM3 14h18v6H3zM7 7h1M7 17h1",

@@ -2,6 +2,7 @@
 
 pub mod assets;
 mod chart;
+mod colours;
 mod escape;
 pub mod form;
 mod icons;
@@ -12,6 +13,7 @@ pub mod table;
 #[cfg(test)]
 mod tests;
 
+pub use colours::styled;
 pub use escape::visible;
 pub use form::{Field, Form, Input};
 pub use page::{Block, Chart, Frame, Notice, Page, Section, Step, Tile};

@@ -27,7 +27,7 @@ pub struct Page {
     pub parents: Vec<Link>,
     /// The state of the page's subject. Screen readers announce each change of it.
     pub status: Option<(Tone, String)>,
-    /// The first one is emphasised, unless it is dangerous.
+    /// The first one is the page's main action, unless it is dangerous. If there are many, the later ones are in a menu.
     pub buttons: Vec<Button>,
     pub tabs: Vec<Link>,
     /// The fields of a form that sets query parameters. Updates leave it alone.
@@ -40,6 +40,13 @@ pub struct Page {
 impl Page {
     pub fn new(title: impl ToString) -> Self {
         Self { title: title.to_string(), ..Self::default() }
+    }
+
+    /// Makes a button the main action: the one with the first of these texts that the page offers.
+    pub fn emphasise(&mut self, texts: &[&str]) {
+        if let Some(at) = texts.iter().find_map(|text| self.buttons.iter().position(|button| button.text == *text)) {
+            self.buttons[..=at].rotate_right(1);
+        }
     }
 
     /// Adds a section, unless it has no blocks. The title may be empty.
@@ -75,6 +82,10 @@ pub enum Block {
     /// The parts of a bar, each with its count and label.
     Progress(Vec<(Tone, u32, String)>),
     Code(String),
+    /// Links that choose what a section shows, with the name of the choice.
+    Choices(&'static str, Vec<Link>),
+    /// Lines of a log, each with its origin. They may contain colour sequences.
+    LogLines(Vec<(String, String)>),
     /// Lines that start with `+`, `-`, `~` or a space.
     Diff(Vec<String>),
     Form(Form),
@@ -116,8 +127,14 @@ pub struct Chart {
     pub title: String,
     /// The unit of the values, such as `MiB`.
     pub unit: String,
-    /// Pairs of a time in milliseconds since 1970 and a value, oldest first.
-    pub points: Vec<(u64, f64)>,
+    /// The mean and the highest value in each of the period's equal steps. A step without a measurement has none.
+    pub steps: Vec<Option<[f64; 2]>>,
+    /// The start and the end of the period, in words.
+    pub period: [String; 2],
+    /// The time of the highest value, in words.
+    pub peak_time: String,
+    /// The deployments, each with its place in the period from 0 to 1, and its description.
+    pub marks: Vec<(f64, String)>,
     pub limit: Option<f64>,
 }
 

@@ -7,9 +7,12 @@ use crate::escape::{href, visible};
 use crate::icons::icon;
 use crate::page::{Block, Frame, Page, Section};
 use crate::parts::{BadgeHtml, BlocksHtml, ButtonsHtml, FieldsHtml, LinkHtml};
+use crate::table::Button;
 
 /// The number of sections that are updated separately. Further ones share a region.
 const SEPARATE_SECTIONS: usize = 6;
+/// The number of a page's buttons beside its menu. A single further button takes the place of the menu.
+const SHOWN_BUTTONS: usize = 3;
 
 #[derive(Template)]
 #[template(path = "document.html")]
@@ -23,6 +26,8 @@ struct Document<'a> {
 #[template(path = "heading.html")]
 struct Heading<'a> {
     page: &'a Page,
+    shown: &'a [Button],
+    more: &'a [Button],
 }
 
 #[derive(Template)]
@@ -78,7 +83,9 @@ pub fn policy(nonce: &str, has_terminal: bool) -> String {
 }
 
 fn contents(frame: &Frame, page: &Page) -> Vec<String> {
-    let mut contents = vec![finish(Heading { page }.render())];
+    let count = page.buttons.len();
+    let (shown, more) = page.buttons.split_at(if count > SHOWN_BUTTONS + 1 { SHOWN_BUTTONS } else { count });
+    let mut contents = vec![finish(Heading { page, shown, more }.render())];
     for start in 0..=SEPARATE_SECTIONS {
         let end = if start < SEPARATE_SECTIONS { start + 1 } else { page.sections.len() };
         let sections = page.sections.get(start..end).unwrap_or_default();

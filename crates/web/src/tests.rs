@@ -67,9 +67,12 @@ fn rollback(name: &str) -> Page {
         marks: [Tone::Good, Tone::Busy, Tone::Bad, Tone::Neutral].map(|tone| (tone, Link::new(name, "/container"))).into(),
         ..Tile::default()
     };
-    let points = vec![(0, 90.0), (60_000, 140.0), (90_000, f64::NAN), (120_000, 110.0), (180_000, 170.5)];
-    let chart = Chart { title: "Memory".into(), unit: "MiB".into(), points, limit: Some(256.0) };
-    let single = Chart { title: name.into(), points: vec![(5, 0.0)], ..Chart::default() };
+    let (steps, period) =
+        (vec![Some([90.0, 95.0]), Some([140.0, 170.5]), None, Some([110.0; 2])], ["02:00".into(), "06:00".into()]);
+    let (peak_time, marks) = ("03:00".into(), vec![(0.5, name.into())]);
+    let chart = Chart { title: "Memory".into(), unit: "MiB".into(), steps, period, peak_time, marks, limit: Some(256.0) };
+    let single = Chart { title: name.into(), steps: vec![Some([0.0; 2])], ..Chart::default() };
+    page.add("Logs", vec![Block::LogLines(vec![(name.into(), format!("\x1b[31m{name}"))])]);
     page.add("Usage", vec![Block::Tiles(vec![tile]), Block::Charts(vec![chart, single, Chart::default()])]);
     let step = |tone| Step { tone, title: name.into(), detail: "port 80".into(), href: Some("/site".into()) };
     let diff = Block::Diff(vec![format!("  job {name}"), "- count: 1".into(), "+ count: 2".into()]);
@@ -84,6 +87,8 @@ fn action(name: &str) -> Page {
         Field::new("count", "Instances", Input::Number).value(2).required().help("How many should run."),
         Field::new("server", "Server", Input::Choice(vec![(String::new(), "Any".into()), (name.into(), name.into())]))
             .value(name),
+        Field::new(name, name, Input::Variable).value(name).help(name),
+        Field::new("text", "Text", Input::Editor(name.into())).value(name),
         Field::new("wait", "Wait", Input::Check).value(true),
         Field::new("file", "File", Input::Lines).value(format!("\n{name}:\n")),
     ];

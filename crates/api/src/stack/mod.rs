@@ -8,6 +8,7 @@ mod plan;
 mod power;
 mod request;
 mod site;
+mod source;
 
 pub use plan::{Action, FieldChange, ObjectChange, StackPlan};
 pub use power::{PowerAction, StackPowerRequest, StackPowerResult, StackStartRules};
@@ -15,6 +16,7 @@ pub use request::{
     DiffQuery, ExternalKind, ExternalObject, StackDeleteQuery, StackObject, StackOrigin, StackRequest, UndoRequest,
 };
 pub use site::StackSite;
+pub use source::{SourceFile, SourceQuery, StackSource};
 
 use crate::{
     Name, Timestamp,
@@ -160,6 +162,24 @@ pub struct StackView {
     /// The stack's UID, labels and annotations.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metadata: Option<ObjectMeta>,
+    /// What Autopilot has deployed, if the stack is an application.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub application: Option<ApplicationView>,
+}
+
+/// What Autopilot has deployed in a stack.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ApplicationView {
+    /// The name of the main job.
+    pub job: String,
+    /// What the application is made from, such as `image nginx`.
+    #[serde(serialize_with = "content::user_text")]
+    pub source: String,
+    /// Whether the settings can be changed without giving the source again.
+    pub is_configurable: bool,
+    /// The names of the variables that the user has set. Autopilot sets the main job's other variables.
+    #[serde(serialize_with = "content::user_text")]
+    pub variables: Vec<String>,
 }
 
 /// One object of a stack.

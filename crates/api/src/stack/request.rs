@@ -61,6 +61,9 @@ pub struct StackRequest {
     /// workloads of another origin. Default: no condition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<StackOrigin>,
+    /// The files from which the objects were read. They are stored encrypted with the revision.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source: Option<super::StackSource>,
 }
 
 /// The origin of a generated stack, and what the stack may replace.

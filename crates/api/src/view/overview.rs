@@ -4,6 +4,7 @@ use super::{Explanation, InstanceDiagnosis, InstanceState, Problem, ServerView};
 use crate::{Name, report::InstanceStats};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// The number of rows in a page of a summary.
 pub const PAGE_ROWS: usize = 50;
@@ -31,6 +32,9 @@ pub struct Overview {
     pub healthy: usize,
     /// The number of jobs and containers that have a problem.
     pub problem_count: usize,
+    /// If all projects are selected: that number for each project that has problems, by the project's name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub problems_by_project: BTreeMap<String, usize>,
     /// The most serious problems.
     pub problems: Vec<WorkloadProblem>,
     /// The number of servers that match the query.

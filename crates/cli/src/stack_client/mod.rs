@@ -79,6 +79,7 @@ pub async fn submit(client: &Client, stack: &Name, request: StackRequest, option
 
 async fn put(client: &Client, stack: &Name, mut request: StackRequest, options: &Options) -> Result<u8> {
     (request.pull, request.remove_data, request.confirm_within) = (options.pull, options.remove_data, options.confirm_within);
+    let source = request.source.take();
     check_size(stack, &request)?;
     if options.keep_orphans {
         let orphans = orphans(client, stack, &request).await?;
@@ -88,7 +89,7 @@ async fn put(client: &Client, stack: &Name, mut request: StackRequest, options: 
         return print_dry_run(&preview(client, stack, request).await?, options);
     }
     passphrases::provide(client, stack, &mut request.objects, false).await?;
-    let (path, dry_path) = (path_of(stack), format!("{}?dry_run=true", path_of(stack)));
+    let dry_path = format!("{}?dry_run=true", path_of(stack));
     let mut is_shown = options.is_plan_shown;
     if options.remove_data && !options.yes {
         let preview: StackPlan = client.put(&dry_path, &request).await?;
@@ -96,15 +97,27 @@ async fn put(client: &Client, stack: &Name, mut request: StackRequest, options: 
         request.if_revision = Some(preview.from_revision);
     }
     images::add_logins(&mut request);
-    let plan: StackPlan = client.put(&path, &request).await?;
+    let plan = send(client, stack, StackRequest { source, ..request }).await?;
     if !is_shown {
         print_plan(&plan, options)?;
     }
     finish(client, &plan, options).await
 }
 
+/// Sends a change. Its files are left out if they make the request too large, or if the manager is too old to keep them.
+async fn send(client: &Client, stack: &Name, request: StackRequest) -> Result<StackPlan> {
+    if request.source.is_some() && check_size(stack, &request).is_ok() {
+        match client.put(&path_of(stack), &request).await {
+            Err(error) if error.kind == Kind::Usage && error.message.contains("unknown field `source`") => {}
+            answer => return answer,
+        }
+    }
+    client.put(&path_of(stack), &StackRequest { source: None, ..request }).await
+}
+
 /// Returns the plan for a request, and changes nothing.
 pub async fn preview(client: &Client, stack: &Name, mut request: StackRequest) -> Result<StackPlan> {
+    request.source = None;
     check_size(stack, &request)?;
     passphrases::provide(client, stack, &mut request.objects, true).await?;
     client.put(&format!("{}?dry_run=true", path_of(stack)), &request).await

@@ -33,6 +33,8 @@ pub struct Project {
     pub disabled_services: BTreeMap<String, Service>,
     /// The absolute path that relative paths start at.
     pub directory: String,
+    /// The absolute paths of the Compose files that were merged, in order. `-` is standard input.
+    pub files: Vec<String>,
     /// The project's stack and the names in its cluster, once [`Self::assign_stack`] has set them.
     pub(crate) stack: Option<Name>,
     pub(crate) names: StackNamesView,
@@ -64,6 +66,7 @@ pub fn load(options: &Options, files: &dyn Files, warnings: &mut Vec<Warning>) -
         model,
         disabled_services: BTreeMap::new(),
         directory,
+        files: inputs.files,
         stack: None,
         names: StackNamesView::default(),
         tree,

@@ -1,11 +1,13 @@
 //! What a screen knows of a request, and its access to the API.
 
 mod connection;
+mod projects;
+mod reuse;
 
 pub use api::path::segment;
 pub use connection::{Connection, Reply};
 
-use admit::access::{self, Permit, Verb};
+use admit::access::{self, Permit};
 use api::{
     Error, Name, Result, Span, Timestamp,
     cluster::{access::Role, console::ConsoleSession},
@@ -13,21 +15,32 @@ use api::{
     project,
     view::Whoami,
 };
-use axum::http::StatusCode;
+
 use base::sync::IgnorePoison as _;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use std::{collections::BTreeMap, sync::Mutex};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
+};
 use web::{Field, Input, Link, Table, Text};
 use wire::client::Client;
 
 const PAGE_ROWS: usize = 50;
-/// How long an open page reuses a response whose request the audit log records.
-const AUDITED_REUSE: Span = Span::seconds(60);
+/// The requests that the table of routes admits for more roles, but that their handlers accept only from administrators.
+const FOR_ADMINISTRATORS: [&str; 6] = [
+    "DELETE /v1/backups/x",
+    "DELETE /v1/channels/x",
+    "PUT /v1/backups/x",
+    "PUT /v1/channels/x",
+    "PUT /v1/projects/x",
+    "DELETE /v1/projects/x",
+];
 
 pub type Parameters = BTreeMap<String, String>;
 
 /// One request of a user who has signed in.
+#[derive(Clone)]
 pub struct Context {
     /// The path of the page.
     pub path: String,
@@ -35,13 +48,16 @@ pub struct Context {
     pub whoami: Whoami,
     pub now: Timestamp,
     /// The user's role in each project that they may see.
-    pub roles: BTreeMap<String, Role>,
+    pub roles: Arc<BTreeMap<String, Role>>,
     pub posted: Parameters,
-    /// The overview's alerts, and when they were read.
-    pub alerts: Mutex<Option<(Timestamp, Vec<web::Notice>)>>,
+
     pub connection: Connection,
     query: Parameters,
-    audited: Mutex<BTreeMap<String, (Timestamp, Reply)>>,
+    /// Whether this rendering updates a page that the browser already shows.
+    is_update: bool,
+    /// The names of all projects, if this context reads them all.
+    project_names: Arc<BTreeMap<project::ProjectId, String>>,
+    reused: Arc<Mutex<reuse::Replies>>,
 }
 
 impl Context {
@@ -57,24 +73,32 @@ impl Context {
             project,
             whoami,
             now,
-            roles,
+            roles: roles.into(),
             posted: Parameters::new(),
-            alerts: Mutex::default(),
+
             connection,
             query,
-            audited: Mutex::default(),
+            is_update: false,
+            project_names: Arc::default(),
+            reused: Arc::default(),
         }
     }
 
     /// Prepares the next rendering of an open page.
     pub fn refresh(&mut self, session: ConsoleSession) {
-        (self.whoami, self.roles, self.now) = (session.whoami, session.roles, Timestamp(base::env::now_millis()));
-        self.audited.lock().ignore_poison().retain(|_, (at, _)| self.now.since(*at) < AUDITED_REUSE);
+        (self.whoami, self.roles, self.now) = (session.whoami, session.roles.into(), Timestamp(base::env::now_millis()));
+        self.is_update = true;
+        self.reused.lock().ignore_poison().retain(|_, (until, _)| self.now < *until);
     }
 
     /// Returns a posted field, or else a query parameter, or else an empty text.
     pub fn value(&self, key: &str) -> &str {
         self.posted.get(key).or_else(|| self.query.get(key)).map_or("", String::as_str)
+    }
+
+    /// Returns a query parameter, even if a posted field has the same name.
+    pub fn parameter(&self, key: &str) -> &str {
+        self.query.get(key).map_or("", String::as_str)
     }
 
     pub fn flag(&self, key: &str) -> bool {
@@ -95,6 +119,9 @@ impl Context {
 
     /// Whether the user may call a route, such as `GET /v1/audit`. The API checks each request again.
     pub fn may(&self, route: &str) -> bool {
+        if FOR_ADMINISTRATORS.contains(&route) {
+            return self.whoami.role == Role::Admin;
+        }
         let (method, path) = route.split_once(' ').unwrap_or(("GET", route));
         let route = route_of(method, path);
         let in_project = self.roles.get(&self.project).filter(|_| route.per_project);
@@ -103,6 +130,9 @@ impl Context {
 
     /// Returns the URL of a page in this project. Empty values are left out.
     pub fn href(&self, path: &str, query: &[(&str, &str)]) -> String {
+        if let Some(url) = self.href_in_other_project(path, query) {
+            return url;
+        }
         let is_implied = self.project == project::DEFAULT || query.iter().any(|(key, _)| *key == "project");
         append(&append(path, query), &[("project", if is_implied { "" } else { self.project.as_str() })])
     }
@@ -145,19 +175,24 @@ impl Context {
         let reply = self.read("GET", &self.list_path(path), &Value::Null).await?;
         let rows: Vec<T> = reply.json()?;
         let total = reply.header("x-total-count").and_then(|text| text.parse().ok());
-        Ok((rows, self.pager(total.unwrap_or_default())))
+        Ok((rows, self.pager("page", total.unwrap_or_default())))
     }
 
     /// Filters the rows of a short list by `q`, and keeps one page of them.
-    pub fn paged(&self, mut table: Table) -> Table {
+    pub fn paged(&self, table: Table) -> Table {
+        self.paged_by("page", table)
+    }
+
+    /// Like [`Self::paged`], for a further list on a page. The parameter `key` has the number of its page.
+    pub fn paged_by(&self, key: &str, mut table: Table) -> Table {
         let wanted = self.value("q").trim().to_lowercase();
         table.rows.retain(|row| wanted.is_empty() || row.iter().any(|cell| contains(cell, &wanted)));
-        let pager = self.pager(table.rows.len());
-        Table { columns: table.columns, rows: table.rows.into_iter().skip(self.offset()).take(PAGE_ROWS).collect(), ..pager }
+        let pager = self.pager(key, table.rows.len());
+        Table { columns: table.columns, rows: table.rows.into_iter().skip(self.offset(key)).take(PAGE_ROWS).collect(), ..pager }
     }
 
     fn list_path(&self, path: &str) -> String {
-        let (limit, offset) = (PAGE_ROWS.to_string(), self.offset().to_string());
+        let (limit, offset) = (PAGE_ROWS.to_string(), self.offset("page").to_string());
         let given = parameters(path.split_once('?').unwrap_or_default().1.as_bytes());
         let mut query = vec![("limit", limit.as_str()), ("offset", offset.as_str())];
         query.extend(["q", "state", "server", "sort"].map(|key| (key, self.value(key).trim())));
@@ -165,14 +200,14 @@ impl Context {
         append(path, &query)
     }
 
-    fn offset(&self) -> usize {
-        usize::from(self.value("page").parse::<u16>().unwrap_or(1).saturating_sub(1)) * PAGE_ROWS
+    fn offset(&self, key: &str) -> usize {
+        usize::from(self.value(key).parse::<u16>().unwrap_or(1).saturating_sub(1)) * PAGE_ROWS
     }
 
-    fn pager(&self, total: usize) -> Table {
-        let (offset, mut table) = (self.offset(), Table::default());
+    fn pager(&self, key: &str, total: usize) -> Table {
+        let (offset, mut table) = (self.offset(key), Table::default());
         let (page, last) = (offset / PAGE_ROWS + 1, total.div_ceil(PAGE_ROWS).max(1));
-        let link = |text: &str, page: usize| Link::new(text, self.with(&[("page", page.to_string().as_str())]));
+        let link = |text: &str, page: usize| Link::new(text, self.with(&[(key, page.to_string().as_str())]));
         table.pages.extend((page > 1).then(|| link("Previous", last.min(page - 1))));
         table.pages.extend((page < last).then(|| link("Next", page + 1)));
         if page > last {
@@ -181,20 +216,6 @@ impl Context {
             table.summary = format!("{} to {} of {total}", offset + 1, total.min(offset + PAGE_ROWS));
         }
         table
-    }
-
-    async fn read(&self, method: &str, path: &str, body: &Value) -> Result<Reply> {
-        let key = format!("{method} {path} {body}");
-        let known = self.audited.lock().ignore_poison().get(&key).cloned();
-        if let Some((_, reply)) = known {
-            return Ok(reply);
-        }
-        let reply = Box::pin(self.connection.send(method, path, body)).await?;
-        let is_audited = method != "GET" || matches!(route_of(method, path).verb, Verb::Secrets | Verb::Exec);
-        if (is_audited && reply.status != StatusCode::SERVICE_UNAVAILABLE) || reply.status == StatusCode::FORBIDDEN {
-            self.audited.lock().ignore_poison().insert(key, (self.now, reply.clone()));
-        }
-        Ok(reply)
     }
 }
 

@@ -1,10 +1,13 @@
 //! All screens and actions, and the navigation between them.
 
 mod administration;
+mod alerts;
+mod charts;
 mod data;
 mod deployments;
 mod status;
 pub mod streams;
+mod variables;
 mod workloads;
 
 use crate::{
@@ -21,6 +24,7 @@ const NAVIGATION: &[(&str, &[Entry])] = &[
         "Cluster",
         &[
             ("Overview", "/", "/v1/jobs"),
+            ("Alerts", "/alerts", "/v1/alerts"),
             ("Servers", "/servers", "/v1/servers"),
             ("Events", "/events", "/v1/events"),
             ("Operations", "/operations", "/v1/operations"),
@@ -29,10 +33,11 @@ const NAVIGATION: &[(&str, &[Entry])] = &[
     (
         "Workloads",
         &[
+            ("Applications", "/applications", "/v1/stacks"),
             ("Stacks", "/stacks", "/v1/stacks"),
             ("Jobs", "/jobs", "/v1/jobs"),
             ("Containers", "/containers", "/v1/containers"),
-            ("Apps", "/apps", "/v1/apps"),
+            ("App store", "/apps", "/v1/apps"),
             ("Images", "/images", "/v1/images"),
             ("Schedules", "/schedules", "/v1/jobs"),
             ("Autoscaling", "/autoscaling", "/v1/autoscalers"),
@@ -48,16 +53,26 @@ const NAVIGATION: &[(&str, &[Entry])] = &[
             ("Databases", "/databases", "/v1/dbs"),
             ("Volumes", "/volumes", "/v1/volumes"),
             ("Backups", "/backups", "/v1/backups:status"),
+            ("Secrets", "/secrets", "/v1/secrets"),
+            ("Configs", "/configs", "/v1/configs"),
         ],
     ),
     (
         "Administration",
-        &[("Users", "/users", "/v1/users"), ("Audit log", "/audit", "/v1/audit"), ("All objects", "/objects", "/v1/objects")],
+        &[
+            ("Projects", "/projects", "/v1/jobs"),
+            ("Users", "/users", "/v1/users"),
+            ("Tokens", "/tokens", "/v1/tokens"),
+            ("Audit log", "/audit", "/v1/audit"),
+            ("All objects", "/objects", "/v1/objects"),
+        ],
     ),
 ];
 
 pub fn screens() -> impl Iterator<Item = &'static Screen> {
-    [workloads::SCREENS, deployments::SCREENS, data::SCREENS, administration::SCREENS, streams::SCREENS].into_iter().flatten()
+    [workloads::SCREENS, deployments::SCREENS, data::SCREENS, administration::SCREENS, streams::SCREENS, alerts::SCREENS]
+        .into_iter()
+        .flatten()
 }
 
 pub fn screen(path: &str) -> Option<&'static Screen> {
@@ -65,7 +80,7 @@ pub fn screen(path: &str) -> Option<&'static Screen> {
 }
 
 pub fn actions() -> impl Iterator<Item = &'static Action> {
-    [workloads::ACTIONS, deployments::ACTIONS, data::ACTIONS, administration::ACTIONS, streams::ACTIONS]
+    [workloads::ACTIONS, deployments::ACTIONS, data::ACTIONS, administration::ACTIONS, streams::ACTIONS, alerts::ACTIONS]
         .into_iter()
         .flatten()
         .copied()

@@ -3,7 +3,8 @@
 use super::pages;
 use crate::{
     action::{Action, Change, Outcome},
-    context::{Context, Reply, append},
+    context::{Connection, Context, Reply, append},
+    difference,
 };
 use api::{Error, Kind, Result, collections::CollectMap as _};
 use axum::{
@@ -33,7 +34,7 @@ async fn form_page(cx: &mut Context, action: &Action, nonce: &str) -> Result<Pag
     check_right(cx, action)?;
     let mut prompt = (action.prompt)(cx).await?;
     cx.posted = prompt.fields.iter().map(|field| (field.name.clone(), initial_value(field))).collect_map();
-    let command = (action.plan)(cx).await.map(|change| command_line(&cx.project, &change.command)).unwrap_or_default();
+    let command = (action.plan)(cx).await.map(|change| commands(cx, &change)).unwrap_or_default();
     // A cleared check box is not posted, so a parameter of the same name would take its place.
     let boxes = prompt.fields.iter().filter(|field| matches!(field.input, Input::Check));
     let href = cx.with(&boxes.map(|field| (field.name.as_str(), "")).chain([("nonce", nonce)]).collect::<Vec<_>>());
@@ -41,7 +42,8 @@ async fn form_page(cx: &mut Context, action: &Action, nonce: &str) -> Result<Pag
         .fields
         .extend(prompt.confirmation.map(|name| Field::new(CONFIRMATION, &format!("Type \"{name}\" to confirm"), Input::Line)));
     let (submit, is_dangerous) = (action.label.to_owned(), action.is_dangerous);
-    let mut blocks = vec![Block::Form(Form { href, fields: prompt.fields, submit, is_dangerous, cancel: prompt.back, command })];
+    let mut blocks = prompt.blocks;
+    blocks.push(Block::Form(Form { href, fields: prompt.fields, submit, is_dangerous, cancel: prompt.back, command }));
     if !prompt.explanation.is_empty() {
         blocks.insert(0, Block::Paragraph(prompt.explanation));
     }
@@ -64,10 +66,10 @@ pub async fn submit(cx: Context, action: &'static Action, nonce: &str) -> Respon
         return failure(nonce, "", &error);
     }
     let change = (action.plan)(&cx).await;
-    let command = change.as_ref().map(|change| command_line(&cx.project, &change.command)).unwrap_or_default();
+    let command = change.as_ref().map(|change| commands(&cx, change)).unwrap_or_default();
     let intent = cx.posted.get("intent").cloned();
     let outcome = match (intent.as_deref(), change) {
-        (Some("preview"), Ok(change)) => preview(&cx, &change).await.map(Outcome::Show),
+        (Some("preview"), Ok(change)) => preview(&cx, action, &change).await.map(Outcome::Show),
         (Some("run"), Ok(change)) => run(&cx, action, change).await,
         (Some("preview" | "run"), Err(error)) => Err(error),
         _ => return Html(render::answer(nonce, &command, None)).into_response(),
@@ -97,23 +99,51 @@ fn dry_run_path(path: &str) -> Result<String> {
     Ok(append(path, &[("dry_run", "true")]))
 }
 
-async fn preview(cx: &Context, change: &Change) -> Result<Vec<Block>> {
-    let heading =
-        |lines| Block::Notice(Notice { title: "Preview: nothing has been changed".to_owned(), lines, ..Notice::default() });
-    if let Some(description) = &change.description {
-        return Ok(vec![heading(vec![description.clone()])]);
+async fn send(cx: &Context, change: &Change, path: &str) -> Result<Reply> {
+    let token = change.credential.clone().or_else(|| cx.connection.token.clone());
+    Connection { token, ..cx.connection.clone() }.send(change.method, path, &change.body).await
+}
+
+async fn preview(cx: &Context, action: &Action, change: &Change) -> Result<Vec<Block>> {
+    let value = match &change.description {
+        Some(description) => serde_json::json!({"summary": [description]}),
+        None => content(&send(cx, change, &dry_run_path(&change.path)?).await?)?,
+    };
+    let title = "Preview: nothing has been changed".to_owned();
+    let mut heading = Notice { title, lines: change.notes.clone(), ..Notice::default() };
+    let described = if let Some(describe) = change.preview {
+        describe(cx, &value)
+    } else {
+        let summary = value["summary"].as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned);
+        let is_unchanged = value["unchanged"] == true;
+        let (remarks, steps): (Vec<_>, Vec<_>) = summary.partition(|line| is_unchanged || line.starts_with("warning: "));
+        heading.lines.extend(remarks);
+        let mut lines = Vec::from_iter(steps.iter().map(|step| format!("{} {step}", sign(action))));
+        lines.extend(match &change.difference {
+            Some(lines) => lines.clone(),
+            None => difference::form(&(action.prompt)(cx).await?.fields, &cx.posted),
+        });
+        vec![match is_unchanged {
+            true => Block::Paragraph("There is nothing to change.".to_owned()),
+            false if lines.is_empty() => Block::Paragraph("The request would be accepted.".to_owned()),
+            false => Block::Diff(lines),
+        }]
+    };
+    Ok([vec![Block::Notice(heading)], warnings(&change.warnings), described].concat())
+}
+
+/// Returns the sign of an action's steps in a diff.
+fn sign(action: &Action) -> char {
+    match action.id.rsplit('-').next() {
+        Some("add" | "install" | "grant") => '+',
+        Some("delete" | "prune" | "revoke") => '-',
+        _ => '~',
     }
-    let value = content(&cx.connection.send(change.method, &dry_run_path(&change.path)?, &change.body).await?)?;
-    if let Some(describe) = change.preview {
-        return Ok([vec![heading(change.notes.clone())], describe(cx, &value)].concat());
-    }
-    let mut lines: Vec<String> =
-        value["summary"].as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect();
-    if lines.is_empty() {
-        let is_unchanged = value["unchanged"].as_bool().unwrap_or_default();
-        lines.push(if is_unchanged { "There is nothing to change." } else { "The request would be accepted." }.to_owned());
-    }
-    Ok(vec![heading(lines)])
+}
+
+fn warnings(lines: &[String]) -> Vec<Block> {
+    let notice = Notice { tone: Tone::Warning, title: "Check your input".to_owned(), lines: lines.to_vec(), ..Notice::default() };
+    Vec::from_iter((!lines.is_empty()).then_some(Block::Notice(notice)))
 }
 
 async fn run(cx: &Context, action: &Action, change: Change) -> Result<Outcome> {
@@ -121,7 +151,7 @@ async fn run(cx: &Context, action: &Action, change: Change) -> Result<Outcome> {
     if let Some(name) = prompt.confirmation.filter(|name| cx.posted.get(CONFIRMATION).is_none_or(|typed| typed.trim() != name)) {
         return Err(Error::usage(format!("type {name} to confirm")));
     }
-    let reply = cx.connection.send(change.method, &change.path, &change.body).await?;
+    let reply = send(cx, &change, &change.path).await?;
     let value = content(&reply)?;
     let own_id = value["id"].as_str().filter(|_| value["steps"].is_array());
     let operation = reply.header(api::operation::HEADER).or(value["operation"].as_str()).or(own_id);
@@ -131,10 +161,16 @@ async fn run(cx: &Context, action: &Action, change: Change) -> Result<Outcome> {
         (Some(id), None) => cx.href("/operation", &[("id", id)]),
         (_, next) => next.unwrap_or(prompt.back),
     };
-    let Some(describe) = change.result else { return Ok(Outcome::Open(href)) };
+    let shown = [warnings(&change.warnings), change.result.map(|describe| describe(&value)).unwrap_or_default()].concat();
+    if shown.is_empty() {
+        return Ok(Outcome::Open(href));
+    }
+    if shown.iter().any(|block| matches!(block, Block::Notice(Notice { tone: Tone::Bad, .. }))) {
+        return Ok(Outcome::Show(shown));
+    }
     let buttons = vec![Button { text: "Continue".to_owned(), href, is_dangerous: false }];
     let done = Block::Notice(Notice { tone: Tone::Good, title: "Done".to_owned(), buttons, ..Notice::default() });
-    Ok(Outcome::Show([describe(&value), vec![done]].concat()))
+    Ok(Outcome::Show([shown, vec![done]].concat()))
 }
 
 /// Returns a response as JSON. A stream becomes the array of its lines, unless one of them reports a failure.
@@ -149,6 +185,11 @@ fn content(reply: &Reply) -> Result<Value> {
 
 fn error_in(line: &Value) -> Option<Error> {
     [line, &line["error"], &line["failed"]].into_iter().find_map(|part| api::json::from_value(part.clone()).ok())
+}
+
+fn commands(cx: &Context, change: &Change) -> String {
+    let all = [&change.earlier_command, &change.command].into_iter().filter(|words| !words.is_empty());
+    Vec::from_iter(all.map(|words| command_line(&cx.project, words))).join(" &&\n")
 }
 
 fn command_line(project: &str, words: &[String]) -> String {

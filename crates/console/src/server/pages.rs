@@ -11,6 +11,9 @@ use axum::{
 };
 use web::{Block, Button, Field, Frame, Input, Link, Notice, Page, Tone, render};
 
+/// The most projects in the navigation. The page of projects lists the others.
+const LISTED_PROJECTS: usize = 20;
+
 pub fn nonce() -> String {
     format!("{:032x}", u128::from_le_bytes(base::env::random_bytes()))
 }
@@ -35,11 +38,13 @@ pub fn frame(cx: &Context, nonce: &str, page: &Page) -> Frame {
     let role = cx.role().unwrap_or(&cx.whoami.role);
     let link =
         |name: &String| Link { is_current: *name == cx.project, ..Link::new(name, append("/", &[("project", name.as_str())])) };
+    let listed = cx.roles.keys().enumerate().filter(|(at, name)| *at < LISTED_PROJECTS || **name == cx.project);
+    let others = (cx.roles.len() > LISTED_PROJECTS).then(|| Link::new("More projects", cx.href("/projects", &[])));
     Frame {
         nonce: nonce.to_owned(),
         cluster: cx.whoami.cluster.to_string(),
         caller: cx.whoami.user.as_ref().map_or_else(|| role.to_string(), |user| format!("{user} ({role})")),
-        projects: cx.roles.keys().map(link).collect(),
+        projects: listed.map(|(_, name)| link(name)).chain(others).collect(),
         navigation: screens::navigation(cx),
         search: cx.href("/search", &[]),
         live: (!page.is_static).then(|| format!("/live{}", cx.with(&[("nonce", nonce)]))),

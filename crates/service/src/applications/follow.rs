@@ -142,9 +142,18 @@ impl Applications {
                 return self.deploy_preview(&origin, previews, commit).await;
             }
             let request = self.build(name, commit, DesignRequest::default()).await?;
+            // The settings are read after the build, because the user may have corrected them meanwhile.
+            let pending = self.pending(name).await?;
+            if pending.is_some() && self.git_source(name).settings != settings {
+                return Err(Error::unreachable("its settings were changed during the build, which starts again"));
+            }
             // The commit is recorded first, so that no new leader runs its release command again.
             record().await?;
-            self.release(&self.follower(name), name, commit, request).await
+            let Some(pending) = pending else { return self.release(&self.follower(name), name, commit, request).await };
+            let creator = pending.creator.in_project(&self.cluster.state(), name.project(), cluster::clock::now())?;
+            self.release(&creator, name, commit, DesignRequest { source: request.source, ..pending.settings.to_request()? })
+                .await?;
+            self.delete_pending(name).await
         };
         match Box::pin(deployed).await {
             Err(error) if error.kind == Kind::Unreachable => return Err(error),

@@ -6,6 +6,7 @@
 mod context;
 mod deployment;
 mod design;
+mod first_deployment;
 mod follow;
 mod previews;
 mod push;
@@ -16,6 +17,7 @@ mod webhook;
 mod work;
 
 pub use push::ADVERTISEMENT_HEADER;
+pub use settings::GitRequest;
 pub use webhook::{Delivery, Proof};
 pub(crate) use work::GitWork;
 

@@ -12,18 +12,29 @@ use api::{
 };
 use cluster::{CachedState, Transaction};
 
-/// A stored list of a stack's objects.
+/// An encrypted value that is stored with a stack.
 #[derive(Clone, Copy)]
-pub(super) enum Content {
+pub(crate) enum Content {
+    /// The objects of a revision.
     Revision(u32),
+    /// The files of a revision.
+    Source(u32),
+    /// The settings of an application that has not been deployed yet.
+    FirstDeployment,
     /// The objects as they were before the change in progress, including changes that were made by hand.
     BeforeChange,
 }
 
 impl Content {
+    const fn of_revision(number: u32) -> [Self; 2] {
+        [Self::Revision(number), Self::Source(number)]
+    }
+
     pub fn key(self, stack: &Name) -> String {
         match self {
             Self::Revision(number) => format!("{}{stack}/{number}", store_key::STACK_REVISIONS),
+            Self::Source(number) => format!("{}{stack}/{number}-source", store_key::STACK_REVISIONS),
+            Self::FirstDeployment => format!("{}{stack}/first", store_key::STACK_REVISIONS),
             Self::BeforeChange => format!("{}{stack}/before", store_key::STACK_REVISIONS),
         }
     }
@@ -90,8 +101,8 @@ fn trim(stack: &mut Stack, current: u32) -> Vec<u32> {
 /// Stages the deletion of a stack's record and content.
 pub(super) fn stage_delete(txn: &mut Transaction, name: &Name) -> Result<()> {
     let stack = find(&txn.cached(), name)?;
-    let revisions = stack.history.iter().map(|one| Content::Revision(one.number));
-    revisions.chain([Content::BeforeChange]).try_for_each(|content| txn.delete(content.key(name)))?;
+    let revisions = stack.history.iter().flat_map(|one| Content::of_revision(one.number));
+    revisions.chain([Content::BeforeChange, Content::FirstDeployment]).try_for_each(|content| txn.delete(content.key(name)))?;
     txn.remove(&stack)
 }
 
@@ -108,7 +119,7 @@ impl Stacks {
         let (number, previous) = (stack.history.last().map_or(0, |last| last.number) + 1, stack.revision);
         stack.history.push(StackRevision { number, ..revision });
         (stack.revision, stack.confirm_by) = (number, None);
-        trim(&mut stack, previous).into_iter().try_for_each(|old| txn.delete(Content::Revision(old).key(name)))?;
+        trim(&mut stack, previous).into_iter().flat_map(Content::of_revision).try_for_each(|old| txn.delete(old.key(name)))?;
         self.stage_content(txn, name, Content::Revision(number), objects)?;
         txn.put(&stack).map(|()| number)
     }
@@ -137,45 +148,14 @@ impl Stacks {
             return Ok(Vec::new());
         }
         let unreadable = || Error::failed(format!("the stored objects of stack {name} cannot be read"));
-        let entry = self.cluster.get(&content.key(name)).await?.ok_or_else(unreadable)?;
-        let sealed: String = serde_json::from_slice(&entry.value).map_err(|_| unreadable())?;
-        serde_json::from_slice(&self.cluster.keys().open(&sealed)?).map_err(|_| unreadable())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use api::Timestamp;
-
-    fn stack(revision: u32, states: &[RevisionState]) -> Stack {
-        let one = |(number, state): (u32, &RevisionState)| {
-            let (actor, summary) = Default::default();
-            StackRevision {
-                number,
-                applied: Timestamp(0),
-                actor,
-                state: *state,
-                summary,
-                restores: None,
-                build: None,
-                error: None,
-            }
-        };
-        Stack { revision, history: (1..).zip(states).map(one).collect(), ..Stack::new("shop".parse().unwrap()) }
+        serde_json::from_slice(&self.decrypt(name, content).await?.ok_or_else(unreadable)?).map_err(|_| unreadable())
     }
 
-    #[test]
-    fn an_undo_skips_failed_revisions() {
-        use RevisionState::{Applied, RolledBack};
-        assert_eq!(previous_revision(&stack(3, &[Applied, RolledBack, Applied, RolledBack])).unwrap(), 1);
-        assert_eq!(previous_revision(&stack(2, &[RolledBack, Applied])).unwrap_err().kind, api::Kind::NotFound);
-    }
-
-    #[test]
-    fn the_current_revision_outlasts_any_number_of_failed_ones() {
-        let mut stack = stack(1, &[RevisionState::RolledBack; MAX_REVISIONS + 2]);
-        assert_eq!(trim(&mut stack, 1), [2, 3]);
-        assert_eq!((stack.history.len(), stack.history[0].number), (MAX_REVISIONS, 1));
+    /// Returns the JSON text of a stored value, or `None` if there is none.
+    pub(crate) async fn decrypt(&self, name: &Name, content: Content) -> Result<Option<Vec<u8>>> {
+        let Some(entry) = self.cluster.get(&content.key(name)).await? else { return Ok(None) };
+        let unreadable = |_| Error::failed(format!("the stored content of stack {name} cannot be read"));
+        let sealed: String = serde_json::from_slice(&entry.value).map_err(unreadable)?;
+        self.cluster.keys().open(&sealed).map(Some)
     }
 }

@@ -25,12 +25,14 @@ mod requests;
 mod requirements;
 mod resource;
 mod sites;
+mod source;
 mod unknown_fields;
 mod volume_servers;
 
 pub(crate) use change::{Change, Owner, Purpose};
 pub(crate) use generated::random_alphanumeric;
 pub(crate) use health::Awaited;
+pub(crate) use history::Content;
 pub(crate) use item::Item;
 pub(crate) use removal::Leftovers;
 
@@ -46,7 +48,7 @@ use api::{
 };
 use cluster::{CachedState, Cluster, operation_record::StoredOperation};
 use export::Detail;
-use history::Content;
+
 use operation::Operations;
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -77,8 +79,12 @@ pub(crate) fn is_being_applied(cached: &CachedState, object: &ObjectRef) -> bool
 
 fn view(actor: &Actor, cached: &CachedState, stack: Stack) -> StackView {
     let members = export::members(&cached.state, &stack.name).into_iter();
+    let annotations = |job: &ObjectRef| Some(&cached.state.metadata.get(&job.path())?.annotations);
+    let mut jobs = members.as_slice().iter().filter(|object| object.kind == ObjectKind::Job);
+    let application = jobs.find_map(|job| autopilot::describe(&job.name, annotations(job)?));
     let visible = members.filter(|object| crate::objects::visibility::may_see(actor, object));
     StackView {
+        application,
         objects: visible.map(|object| health::member(cached, object)).collect(),
         operation: operation_of(cached, &stack.name).map(|one| one.view.id.clone()),
         metadata: cached.state.metadata_of(&history::stack_ref(&stack.name)),

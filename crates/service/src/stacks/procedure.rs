@@ -226,13 +226,14 @@ impl Stacks {
                 // Pulling the images again has brought nothing new, or jobs are only started again.
                 data.progress.summary = Some(format!("stack {name} is unchanged at revision {previous}"));
                 data.progress.applied = Some(Effects { awaited: staged.effects.awaited, ..Effects::default() });
-                return Ok(());
+                return self.stage_source(txn, name, previous, &request);
             }
             let revision = history::new_revision(txn, RevisionState::Applying, summary.clone());
             let build = super::builds::of_revision(txn.cached().stacks.get(name).map(AsRef::as_ref), &request, data.restores);
             let number =
                 self.stage_revision(txn, name, StackRevision { restores: data.restores, build, ..revision }, &staged.content)?;
             self.stage_content(txn, name, Content::BeforeChange, &staged.before)?;
+            self.stage_source(txn, name, number, &request)?;
             let reason = if previous.is_some() { EventReason::Changed } else { EventReason::Created };
             txn.event(stack_ref(name), reason, format!("revision {number}: {summary}"));
             data.progress.revisions = Some(Revisions { number, previous: previous.unwrap_or(0) });

@@ -70,6 +70,7 @@ impl Stacks {
     pub async fn apply(&self, actor: &Actor, name: &Name, mut request: StackRequest, dry_run: bool) -> Result<StackPlan> {
         actor.may(Verb::Deploy)?;
         super::builds::check(name, &request)?;
+        super::source::check(&request)?;
         request.visit_names(NameAction::Qualify(name.project()))?;
         generated::complete(&self.cluster.state(), self.cluster.keys(), &mut request.objects)?;
         crate::images::defaults::keep_other_builds(&self.cluster.state(), &mut request.objects);
@@ -94,6 +95,7 @@ impl Stacks {
             objects,
             confirm_within: request.confirm_within,
             if_revision: Some(stack.revision),
+            source: self.read_source(name, number).await?,
             ..StackRequest::default()
         };
         Box::pin(self.submit(actor, Target { name, restores: Some(number) }, request, dry_run)).await
@@ -147,8 +149,10 @@ impl Stacks {
         let unchanged = revision > 0 && staged.is_empty() && fetching.is_empty() && request.recreate.is_empty();
         let plan = StackPlan { unchanged, fetching: fetching.clone(), ..plan_of(name, revision, &staged) };
         let is_idle = unchanged && staged.effects.started.is_empty();
-        if is_idle && !dry_run && request.keep.is_empty() {
-            self.record_drift(actor, name, revision, &staged).await?;
+        if is_idle && !dry_run {
+            let current =
+                if request.keep.is_empty() { self.record_drift(actor, name, revision, &staged).await? } else { revision };
+            self.update_source(actor, name, current, &request).await?;
         }
         if is_idle || dry_run {
             return Ok(plan);
@@ -169,18 +173,18 @@ impl Stacks {
     }
 
     /// Stores the objects as a new revision if they equal the files but not the current revision. That is the case once a change
-    /// that was made by hand has been written into the files.
-    async fn record_drift(&self, actor: &Actor, name: &Name, revision: u32, staged: &Staged) -> Result<()> {
+    /// that was made by hand has been written into the files. Returns the number of the current revision.
+    async fn record_drift(&self, actor: &Actor, name: &Name, revision: u32, staged: &Staged) -> Result<u32> {
         let stored = self.read_content(name, Content::Revision(revision)).await;
         if stored.is_ok_and(|stored| stored == staged.content || diff::lists(&stored, &staged.content).is_empty()) {
-            return Ok(());
+            return Ok(revision);
         }
-        let recorded = self.cluster.transact(actor, false, |txn| {
+        let recorded = self.cluster.transact_with(actor, false, |txn| {
             check_idle(&txn.cached(), name, Some(revision))?;
             let fresh = history::new_revision(txn, RevisionState::Applied, diff::summary(&[]));
-            self.stage_revision(txn, name, fresh, &staged.content).map(drop)
+            self.stage_revision(txn, name, fresh, &staged.content)
         });
-        recorded.await.map(drop)
+        Ok(recorded.await?.0)
     }
 
     /// Confirms the revision that waits for it, so that it is not undone.

@@ -267,6 +267,7 @@ impl ObjectNames for StackRequest {
             logins: _,
             if_revision: _,
             origin: _,
+            source: _,
         } = self;
         keep.iter_mut().try_for_each(|object| object.name.visit_names(action))?;
         external.iter_mut().try_for_each(|object| object.name.visit_names(action))?;

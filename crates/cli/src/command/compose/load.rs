@@ -6,7 +6,7 @@ use super::{
     names,
 };
 use crate::output::message;
-use api::{Error, Kind, Name, Result};
+use api::{Error, Kind, Name, Result, stack::StackSource};
 use compose::{
     Options, Project, Warning,
     translate::{self, Translation},
@@ -16,6 +16,8 @@ use compose::{
 pub struct Loaded {
     pub project: Project,
     pub translation: Translation,
+    /// The Compose files, unless they are too large to be kept or cannot be read again.
+    pub source: Option<StackSource>,
 }
 
 impl Loaded {
@@ -60,7 +62,16 @@ pub(super) fn project(options: &Options, disk: &Disk) -> Result<Project> {
 /// Loads and translates all enabled services. Naming a service in `options` only activates its profiles.
 pub(super) fn translated(options: Options, disk: &Disk) -> Result<Loaded> {
     let project = project(&Options { keep_unnamed_services: true, ..options }, disk)?;
-    Ok(Loaded { translation: translate::translate(&project, disk)?, project })
+    Ok(Loaded { translation: translate::translate(&project, disk)?, source: source(&project, disk), project })
+}
+
+fn source(project: &Project, disk: &Disk) -> Option<StackSource> {
+    let read = |path: &String| match path.as_str() {
+        "-" => Some(("compose.yaml".to_owned(), disk.input?.to_owned())),
+        _ if std::path::Path::new(path).is_file() => Some((path.clone(), crate::input::text(path).ok()?)),
+        _ => None,
+    };
+    StackSource::of_files(project.files.iter().map(read).collect::<Option<_>>()?)
 }
 
 /// Loads a project as a whole stack. It fails if profiles disable every service, because applying it would empty the stack.

@@ -75,6 +75,7 @@ pub(super) async fn apply(client: &Client, loaded: &Loaded, how: Preparation, op
         keep: how.keep,
         start: how.start,
         recreate: how.recreate,
+        source: loaded.source.clone(),
         building,
         ..StackRequest::default()
     };
@@ -111,7 +112,7 @@ fn build_note(build: &ImageBuild) -> String {
 /// builds that would run.
 async fn provide_images<'a>(
     client: &Client,
-    Loaded { project, translation }: &'a Loaded,
+    Loaded { project, translation, .. }: &'a Loaded,
     how: &Preparation,
     options: &stack_client::Options,
 ) -> Result<Vec<&'a ImageBuild>> {

@@ -212,7 +212,7 @@ impl Change {
 
     /// Returns the objects of the stack that are not applied but stay: the jobs of other services, and what those use.
     fn kept(&self, remove_orphans: bool) -> Vec<ObjectRef> {
-        let Loaded { project, translation } = &self.loaded;
+        let Loaded { project, translation, .. } = &self.loaded;
         let applied: BTreeSet<&str> = self.applied().flat_map(|job| services_of(&job.definition.template)).collect();
         let mut kept = BTreeSet::new();
         for job in self.deployed.jobs.iter().filter(|job| self.applied().all(|own| own.name != job.spec.name)) {

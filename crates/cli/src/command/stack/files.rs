@@ -1,7 +1,7 @@
 //! Finds and reads the files that `-f` names, and tells stack files from Compose files.
 
 use crate::input;
-use api::{Error, Name, Result, primitives::text};
+use api::{Error, Name, Result, primitives::text, stack::StackSource};
 use compose::limits::{FILE_BYTES_MAX, FILES_MAX, TEXT_BYTES_MAX};
 use manifest::{Entry, File, Format, Host, Naming};
 use std::{
@@ -17,9 +17,16 @@ const COMPOSE_NAMES: [[&str; 4]; 2] = [
     ["compose.override.yml", "compose.override.yaml", "docker-compose.override.yml", "docker-compose.override.yaml"],
 ];
 
+/// The objects of Roost or Kubernetes files.
+pub struct StackFiles {
+    pub stack: manifest::Stack,
+    /// The files themselves, unless they are too large to be kept.
+    pub source: Option<StackSource>,
+}
+
 /// The content of the files.
 pub enum Input {
-    Stack(manifest::Stack),
+    Stack(StackFiles),
     /// The paths of Compose files.
     Compose(Vec<String>),
     /// A Compose file that came from standard input or a pipe, and so cannot be read again.
@@ -72,7 +79,9 @@ pub fn read(arguments: &[String], name: Option<&Name>) -> Result<Input> {
     }
     if !is_compose {
         let directory = files.first().map(|file| directory_name(&file.directory)).unwrap_or_default();
-        return manifest::load(&files, Naming { given: name, directory: &directory }, &Disk).map(Input::Stack);
+        let stack = manifest::load(&files, Naming { given: name, directory: &directory }, &Disk)?;
+        let source = StackSource::of_files(files.into_iter().map(|file| (file.name, file.text)).collect());
+        return Ok(Input::Stack(StackFiles { stack, source }));
     }
     match files.pop() {
         _ if !paths.iter().any(|path| is_stream(path)) => Ok(Input::Compose(paths)),

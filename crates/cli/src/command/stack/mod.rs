@@ -43,9 +43,9 @@ pub async fn plan(client: &Client, args: PlanArgs, project: Option<&Name>) -> Re
 async fn apply_files(client: &Client, args: &SourceArgs, project: Option<&Name>, base: Options) -> Result<u8> {
     let (name, options) = (args.stack.as_ref(), args.options(base));
     let loaded = match files::read(&args.file, name)? {
-        Input::Stack(stack) => {
-            stack_client::print_notes(&stack.notes);
-            return namespaces::submit(client, stack, project, &options).await;
+        Input::Stack(read) => {
+            stack_client::print_notes(&read.stack.notes);
+            return namespaces::submit(client, read, project, &options).await;
         }
         Input::Compose(paths) => compose::load_stack(&paths, name)?,
         Input::ComposeText(text) => compose::load_stack_from_text(&text, name)?,

@@ -1,6 +1,7 @@
 //! Applies files in the projects that their Kubernetes namespaces name. A stack is in one project, so files with several namespaces
 //! become one stack in each.
 
+use super::files::StackFiles;
 use crate::{
     output::message,
     stack_client::{self, Options, WOULD_CHANGE},
@@ -26,8 +27,8 @@ struct Part {
 }
 
 /// Applies or plans the files of a stack, and returns the exit code. `flag` is the value of `--project`.
-pub async fn submit(client: &Client, stack: Stack, flag: Option<&Name>, options: &Options) -> Result<u8> {
-    let Stack { name, is_name_implied, mut objects, namespaces, .. } = stack;
+pub async fn submit(client: &Client, files: StackFiles, flag: Option<&Name>, options: &Options) -> Result<u8> {
+    let Stack { name, is_name_implied, mut objects, namespaces, .. } = files.stack;
     if let Some(other) = namespaces.iter().find(|one| flag.is_some_and(|flag| *flag != one.name)) {
         let error = Error::usage(format!("{}: the namespace {} differs from --project", other.source, other.name));
         return Err(error.hint("leave out --project, or the namespace"));
@@ -47,7 +48,9 @@ pub async fn submit(client: &Client, stack: Stack, flag: Option<&Name>, options:
     parts.push(Part { client: client.clone(), objects, is_new: false });
     parts.retain(|part| !part.objects.is_empty());
     let (pull, remove_data) = (options.pull, options.remove_data);
-    let base = StackRequest { pull, remove_data, implied_name: is_name_implied, ..StackRequest::default() };
+    // The users of one project must not read what the files say about another.
+    let source = files.source.filter(|_| parts.len() == 1 && count <= 1);
+    let base = StackRequest { pull, source, remove_data, implied_name: is_name_implied, ..StackRequest::default() };
     if parts.len() > 1 && !options.dry_run {
         // A mistake in one project must not leave the others changed.
         for part in &parts {

@@ -1,11 +1,15 @@
-//! Operations, events, users, the audit log, objects of any kind, and search.
+//! Operations, events, projects, users, tokens, the audit log, objects of any kind, and search.
 
 mod audit;
 mod events;
-mod links;
+pub mod links;
 mod objects;
 mod operations;
+mod projects;
+mod tokens;
 mod users;
+
+pub use projects::table as project_table;
 
 use web::Link;
 
@@ -20,13 +24,27 @@ pub static SCREENS: &[Screen] = &[
     Screen { path: "/operation", page: |cx| Box::pin(operations::show(cx)) },
     Screen { path: "/events", page: |cx| Box::pin(events::list(cx)) },
     Screen { path: "/users", page: |cx| Box::pin(users::list(cx)) },
+    Screen { path: "/projects", page: |cx| Box::pin(projects::list(cx)) },
+    Screen { path: "/project", page: |cx| Box::pin(projects::show(cx)) },
+    Screen { path: "/tokens", page: |cx| Box::pin(tokens::list(cx)) },
     Screen { path: "/audit", page: |cx| Box::pin(audit::show(cx)) },
     Screen { path: "/objects", page: |cx| Box::pin(objects::list(cx)) },
     Screen { path: "/object", page: |cx| Box::pin(objects::show(cx)) },
     Screen { path: "/search", page: |cx| Box::pin(objects::search(cx)) },
 ];
 
-pub static ACTIONS: &[&Action] = &[&operations::CANCEL, &users::ADD, &users::GRANT, &users::REVOKE, &users::DELETE];
+pub static ACTIONS: &[&Action] = &[
+    &operations::CANCEL,
+    &users::ADD,
+    &users::GRANT,
+    &users::REVOKE,
+    &users::DELETE,
+    &projects::ADD,
+    &projects::QUOTA,
+    &projects::DELETE,
+    &tokens::ADD,
+    &tokens::REVOKE,
+];
 
 /// Returns the number of rows on the pages before this one.
 fn skipped_rows(cx: &Context) -> usize {

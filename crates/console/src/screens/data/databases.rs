@@ -137,6 +137,9 @@ pub async fn show(cx: &Context) -> Result<Page> {
     page.buttons = buttons(cx, &[&GRANT, &REPLICA], &[("name", name)]);
     page.buttons.extend(backup_actions::ADD.button(cx, &[("subject", format!("db/{name}").as_str())]));
     page.buttons.extend(PROMOTE.button(cx, &[("name", name)]).filter(|_| db.replica.is_some()));
+    if tone == Tone::Bad {
+        page.emphasise(&[PROMOTE.label]);
+    }
     page.buttons.extend(DELETE.button(cx, &[("name", name)]));
     if cx.value("tab") == "check" {
         // The check runs programs in the containers, which is too costly for every update.

@@ -1,12 +1,14 @@
-//! Databases, volumes and backups.
+//! Databases, volumes, backups, secrets and configs.
 
 mod backup_actions;
 mod backups;
 mod databases;
+mod files;
 pub mod parts;
 mod volumes;
 
 use crate::action::{Action, Screen};
+use api::resource::Kind;
 
 pub static SCREENS: &[Screen] = &[
     Screen { path: "/databases", page: |cx| Box::pin(databases::list(cx)) },
@@ -15,6 +17,10 @@ pub static SCREENS: &[Screen] = &[
     Screen { path: "/volume", page: |cx| Box::pin(volumes::show(cx)) },
     Screen { path: "/backups", page: |cx| Box::pin(backups::list(cx)) },
     Screen { path: "/backup", page: |cx| Box::pin(backups::show(cx)) },
+    Screen { path: "/secrets", page: |cx| Box::pin(files::list(cx, Kind::Secret)) },
+    Screen { path: "/secret", page: |cx| Box::pin(files::show(cx, Kind::Secret)) },
+    Screen { path: "/configs", page: |cx| Box::pin(files::list(cx, Kind::Config)) },
+    Screen { path: "/config", page: |cx| Box::pin(files::show(cx, Kind::Config)) },
 ];
 
 pub static ACTIONS: &[&Action] = &[
@@ -33,4 +39,12 @@ pub static ACTIONS: &[&Action] = &[
     &backup_actions::RESTORE,
     &backup_actions::REPLACE,
     &backup_actions::DELETE,
+    &files::SECRET.add,
+    &files::SECRET.set,
+    &files::SECRET.rollback,
+    &files::SECRET.delete,
+    &files::CONFIG.add,
+    &files::CONFIG.set,
+    &files::CONFIG.rollback,
+    &files::CONFIG.delete,
 ];

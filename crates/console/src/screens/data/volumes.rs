@@ -1,5 +1,6 @@
 //! Volumes, with their copies and snapshots.
 
+use api::object::ObjectKind;
 use api::view::VolumeView;
 use api::volume::request::VolumeDetails;
 use api::volume::{Driver, SnapshotCost};
@@ -11,6 +12,7 @@ use super::backup_actions;
 use super::parts::{buttons, detail_page, facts, joined, line, note, notice, option, prompt, ready, server_link, table_or, time};
 use crate::action::{Action, Change, Prompt};
 use crate::context::{Context, search_field, segment};
+use crate::screens::charts;
 
 const PURPOSE: &str = "A volume keeps data when its containers are replaced.";
 
@@ -131,6 +133,7 @@ pub async fn show(cx: &Context) -> Result<Page> {
     let mut all = Vec::from_iter(FACTS.into_iter().zip(values(cx, view)));
     all.extend([("Free space", Text::optional(details.free)), ("Path", Text::optional(details.path.as_ref()))]);
     page.add("Details", vec![facts(all)]);
+    page.add("Usage", charts::history(cx, &[(ObjectKind::Volume, name)]).await);
     if let Some(record) = view.record.as_ref().filter(|record| !record.copies.is_empty()) {
         let rows = record
             .copies
@@ -201,7 +204,7 @@ fn snapshot(cx: &Context) -> Result<Change> {
 }
 
 fn planned_snapshot(cx: &Context, response: &Value) -> Vec<Block> {
-    vec![Block::Paragraph(format!("take snapshot {}@{}", cx.value("name"), response["name"].as_str().unwrap_or_default()))]
+    vec![Block::Diff(vec![format!("+ take snapshot {}@{}", cx.value("name"), response["name"].as_str().unwrap_or_default())])]
 }
 
 fn delete(cx: &Context) -> Result<Change> {

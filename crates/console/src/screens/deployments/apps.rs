@@ -55,7 +55,7 @@ pub static DELETE: Action = Action {
 
 pub async fn list(cx: &Context) -> Result<Page> {
     let tabs = parts::tabs(cx, &[["", "Catalogue"], ["installed", "Installed"]]);
-    let mut page = Page { tabs, filters: vec![search_field(cx), parts::tab_field(cx)], ..Page::new("Apps") };
+    let mut page = Page { tabs, filters: vec![search_field(cx), parts::tab_field(cx)], ..Page::new("App store") };
     if cx.value("tab") == "installed" {
         let all: Vec<AppRecord> = cx.get("/v1/apps").await?;
         let row =
@@ -93,7 +93,7 @@ pub async fn show(cx: &Context) -> Result<Page> {
     let (name, all) = (cx.required("name")?, cx.get::<Vec<AppRecord>>("/v1/apps").await?);
     let found = all.iter().find(|record| record.name.as_str() == name);
     let record = found.ok_or_else(|| Error::not_found(format!("no app is installed as {name}")))?;
-    let mut page = detail_page(cx, "Apps", "/apps");
+    let mut page = detail_page(cx, "App store", "/apps");
     page.status = record.making.as_ref().map(|_| (Tone::Busy, "installing".to_owned()));
     page.buttons = [&PASSWORDS, &DELETE].iter().filter_map(|action| action.button(cx, &[("name", name)])).collect();
     let mut blocks = vec![Block::Facts(vec![
@@ -162,7 +162,7 @@ fn install_prompt(cx: &Context) -> Result<Prompt> {
     settings.order_by_key(|field| !field.is_required);
     fields.extend(settings);
     let (title, back) = (format!("Install {}", app.title), cx.href("/apps", &[]));
-    Ok(Prompt { title, explanation: app.summary.clone(), fields, back, confirmation: None })
+    Ok(Prompt { title, explanation: app.summary.clone(), fields, back, ..Prompt::default() })
 }
 
 fn install(cx: &Context) -> Result<Change> {

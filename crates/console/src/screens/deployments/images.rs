@@ -2,7 +2,7 @@
 
 use super::{
     parts::{self, deletion, empty, link, prompt, ready, table_or},
-    stack_actions::deploy_button,
+    stack_editor::deploy_button,
 };
 use crate::{
     action::{Action, Change, Prompt},

@@ -1,26 +1,34 @@
-//! The screens for stacks, sites, load balancers, apps, images and the network.
+//! The screens for applications, stacks, sites, load balancers, apps, images and the network.
 
+mod application_actions;
+mod applications;
 mod apps;
 mod balancers;
 mod images;
 mod network;
 mod new_services;
-mod parts;
+pub mod parts;
 mod pasted;
 pub mod site_actions;
 mod sites;
 mod stack_actions;
+mod stack_editor;
 mod stacks;
 mod traffic;
 
+pub use application_actions::CREATE as CREATE_APPLICATION;
 pub use new_services::ADD_DATABASE;
-pub use stack_actions::deploy_button;
+pub use stack_editor::deploy_button;
 
 use crate::action::{Action, Screen};
+use crate::context::Context;
+use api::{Result, stack::StackView};
+use web::Page;
 
 pub static SCREENS: &[Screen] = &[
     Screen { path: "/stacks", page: |cx| Box::pin(stacks::list(cx)) },
-    Screen { path: "/stack", page: |cx| Box::pin(stacks::show(cx)) },
+    Screen { path: "/stack", page: |cx| Box::pin(show_stack(cx)) },
+    Screen { path: "/applications", page: |cx| Box::pin(applications::list(cx)) },
     Screen { path: "/sites", page: |cx| Box::pin(sites::list(cx)) },
     Screen { path: "/site", page: |cx| Box::pin(sites::show(cx)) },
     Screen { path: "/balancers", page: |cx| Box::pin(balancers::list(cx)) },
@@ -32,7 +40,10 @@ pub static SCREENS: &[Screen] = &[
 ];
 
 pub static ACTIONS: &[&Action] = &[
-    &stack_actions::APPLY,
+    &CREATE_APPLICATION,
+    &application_actions::VARIABLES,
+    &application_actions::SETTINGS,
+    &stack_editor::APPLY,
     &stack_actions::UNDO,
     &stack_actions::CONFIRM,
     &stack_actions::DELETE,
@@ -50,3 +61,9 @@ pub static ACTIONS: &[&Action] = &[
     &images::PRUNE,
     &images::DELETE,
 ];
+
+/// An application is a stack, so every link to that stack leads to the application's page.
+async fn show_stack(cx: &Context) -> Result<Page> {
+    let view: StackView = cx.get(&parts::named(cx, "stacks")?).await?;
+    if applications::is_application(&view) { applications::show(cx, &view).await } else { stacks::show(cx, &view).await }
+}

@@ -55,7 +55,7 @@ async fn database_prompt(cx: &Context) -> Result<Prompt> {
     ];
     let explanation = "The user gets a generated password, which the next page can show once.".to_owned();
     let (title, back) = ("Create a database".to_owned(), cx.href("/databases", &[]));
-    Ok(Prompt { title, explanation, fields, back, confirmation: None })
+    Ok(Prompt { title, explanation, fields, back, ..Prompt::default() })
 }
 
 fn add_database(cx: &Context) -> Result<Change> {
@@ -96,7 +96,7 @@ fn balancer_prompt(cx: &Context) -> Prompt {
     ];
     let explanation = "A load balancer spreads the traffic of a port over its healthy backends.".to_owned();
     let (title, back) = ("Create a load balancer".to_owned(), cx.href("/balancers", &[]));
-    Prompt { title, explanation, fields, back, confirmation: None }
+    Prompt { title, explanation, fields, back, ..Prompt::default() }
 }
 
 fn add_balancer(cx: &Context) -> Result<Change> {

@@ -6,7 +6,7 @@
 use api::{
     Error, Name, Result,
     stack::{
-        ExternalObject, StackObject,
+        ExternalObject, SourceFile, StackObject, StackSource,
         names::{StackNames, StackNamesView},
     },
 };
@@ -24,8 +24,8 @@ use tokio::sync::Semaphore;
 pub const FILE_NAME: &str = "stack.yaml";
 /// The directory that the loaders are told the file is in.
 const DIRECTORY: &str = "/pasted";
-/// The maximum size of the file, and of the variables.
-const BYTES_MAX: usize = 256 << 10;
+/// The name of the pasted variables in messages.
+pub const VARIABLES_NAME: &str = ".env";
 /// The maximum size of the file after its aliases are expanded.
 const EXPANDED_MAX: Size = Size { values: 100_000, bytes: 4 << 20 };
 const NO_FILES: &str = "a pasted file cannot use other files; use a named volume or inline content, or the command line";
@@ -38,7 +38,8 @@ pub struct Pasted {
     /// The names that the stack has, and those that it cannot have.
     pub names: StackNamesView,
     pub project: String,
-    pub text: String,
+    pub source: StackSource,
+    /// The variables of `source`, once they have been read.
     pub variables: Variables,
 }
 
@@ -51,33 +52,19 @@ pub struct Loaded {
     pub notes: Vec<String>,
 }
 
-/// Parses lines of `NAME=value`, each with an optional `export`. One pair of quotes around a value is removed.
-pub fn variables(text: &str) -> Result<Variables> {
-    check_length(text, "the list of variables")?;
-    let (text, mut all) = (text.trim_start_matches('\u{feff}'), Variables::new());
-    for (index, line) in text.lines().map(str::trim).enumerate().filter(|(_, line)| !line.is_empty() && !line.starts_with('#')) {
-        let line = line.strip_prefix("export ").map_or(line, str::trim_start);
-        let pair = line.split_once('=').filter(|(name, _)| !name.is_empty() && !name.contains(char::is_whitespace));
-        let (name, value) = pair.ok_or_else(|| Error::usage(format!("line {} of the variables is not NAME=value", index + 1)))?;
-        let unquoted = ['"', '\''].into_iter().find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote));
-        all.insert(name.to_owned(), unquoted.unwrap_or(value).to_owned());
-    }
-    Ok(all)
-}
-
-fn check_length(text: &str, what: &str) -> Result<()> {
-    if text.len() > BYTES_MAX {
-        return Err(Error::usage(format!("{what} is larger than {} KiB", BYTES_MAX >> 10)).hint("use the command line"));
-    }
-    Ok(())
+/// Reads the variables as `roost compose` reads a `.env` file, and returns them with the warnings.
+fn read_variables(text: &str) -> Result<(Variables, Vec<String>)> {
+    let mut warnings = Vec::new();
+    let variables = compose::read_env_text(text, VARIABLES_NAME, &mut warnings)?;
+    Ok((variables, warnings.iter().map(ToString::to_string).collect()))
 }
 
 /// Refuses a file whose aliases expand beyond [`EXPANDED_MAX`]. Other errors are left to the loader of its format.
-fn check_expansion(text: &str) -> Result<()> {
+fn check_expansion(files: &[SourceFile]) -> Result<()> {
     let (file, mut budget) = (Arc::<str>::from(FILE_NAME), Budget::default());
     let start = Position::new(&file, 1, 1);
     budget.add(Size { values: VALUES_MAX - EXPANDED_MAX.values, bytes: TEXT_BYTES_MAX - EXPANDED_MAX.bytes }, &start)?;
-    drop(compose::yaml::parse_kubernetes(text, &file, &mut budget));
+    files.iter().for_each(|own| drop(compose::yaml::parse_kubernetes(&own.text, &file, &mut budget)));
     budget.add(Size::default(), &start).map_err(|_| start.error("with its aliases expanded, the file is too large to paste"))
 }
 
@@ -93,13 +80,19 @@ impl Pasted {
         Scope::blocking(work).await.map_err(Error::failed)?
     }
 
-    fn parse(&self) -> Result<Loaded> {
-        check_length(&self.text, "the file")?;
-        check_expansion(&self.text)?;
-        let loaded = match manifest::detect_format(&self.text, FILE_NAME)? {
-            Format::Compose => self.parse_compose()?,
-            Format::Roost => self.parse_manifests()?,
-        };
+    fn parse(mut self) -> Result<Loaded> {
+        if !self.source.fits() {
+            let error = Error::usage(format!("the file or its variables are larger than {} KiB", StackSource::BYTES_MAX >> 10));
+            return Err(error.hint("use the command line"));
+        }
+        check_expansion(&self.source.files)?;
+        let ((variables, warnings), mut is_compose) = (read_variables(&self.source.variables)?, false);
+        self.variables = variables;
+        for file in &self.source.files {
+            is_compose |= manifest::detect_format(&file.text, &file.name)? == Format::Compose;
+        }
+        let mut loaded = if is_compose { self.parse_compose()? } else { self.parse_manifests()? };
+        loaded.notes.extend(warnings);
         if loaded.objects.is_empty() {
             return Err(Error::usage("the file defines no objects"));
         }
@@ -110,7 +103,7 @@ impl Pasted {
         let options = Options {
             working_directory: DIRECTORY.to_owned(),
             environment: self.variables.clone(),
-            files: vec![FILE_NAME.to_owned()],
+            files: self.source.files.iter().map(|file| file.name.clone()).collect(),
             // The names of a deployed project's volumes have its own spelling, such as `my_shop`.
             name: Some(self.names.own.source.clone())
                 .filter(|source| !source.is_empty())
@@ -149,8 +142,12 @@ impl Pasted {
     }
 
     fn parse_manifests(&self) -> Result<Loaded> {
-        let file = File { name: FILE_NAME.to_owned(), directory: ".".to_owned(), text: self.text.clone() };
-        let stack = manifest::load(&[file], Naming { given: Some(&self.stack), directory: "" }, self)?;
+        let file = |own: &SourceFile| File { name: own.name.clone(), directory: ".".to_owned(), text: own.text.clone() };
+        let stack = manifest::load(
+            &Vec::from_iter(self.source.files.iter().map(file)),
+            Naming { given: Some(&self.stack), directory: "" },
+            self,
+        )?;
         let (mut objects, mut notes) = (stack.objects, stack.notes);
         for namespace in stack.namespaces {
             let (name, source) = (namespace.name, namespace.source);
@@ -169,11 +166,12 @@ impl Pasted {
 
 impl Files for Pasted {
     fn read(&self, path: &str) -> io::Result<Vec<u8>> {
-        if self.is_file(path) { Ok(self.text.as_bytes().to_vec()) } else { Err(io::Error::other(NO_FILES)) }
+        let file = self.source.files.iter().find(|file| path.rsplit_once('/') == Some((DIRECTORY, &file.name)));
+        file.map(|file| file.text.as_bytes().to_vec()).ok_or_else(|| io::Error::other(NO_FILES))
     }
 
     fn is_file(&self, path: &str) -> bool {
-        path.rsplit_once('/') == Some((DIRECTORY, FILE_NAME))
+        Files::read(self, path).is_ok()
     }
 }
 
@@ -206,13 +204,13 @@ mod tests {
     use super::*;
 
     fn pasted(text: &str) -> Pasted {
-        let variables = variables("# The version\r\nTAG='2'\r\n").unwrap();
+        let files = vec![SourceFile { name: FILE_NAME.to_owned(), text: text.to_owned() }];
         Pasted {
             stack: "shop".parse().unwrap(),
             names: StackNamesView::default(),
             project: "default".to_owned(),
-            text: text.to_owned(),
-            variables,
+            source: StackSource { files, variables: "# The version\r\nTAG='2'\r\n".to_owned() },
+            variables: Variables::new(),
         }
     }
 
@@ -262,13 +260,14 @@ mod tests {
         assert!(loaded.notes.concat().contains("PATH"), "{:?}", loaded.notes);
         assert!(pasted("secrets: {key: {env: TAG}}").parse().is_ok());
         assert_refused("secrets: {key: {env: PATH}}", "is not set");
-        assert_eq!(variables("A=1\nsecret").unwrap_err().message, "line 2 of the variables is not NAME=value");
+        let error = read_variables("A=1\nhunter 2!").unwrap_err().message;
+        assert!(error.starts_with(".env:2:") && !error.contains("hunter"), "{error}");
     }
 
     #[test]
     fn variables_can_be_copied_from_a_file() {
         for text in ["\u{feff}A=1\r\n", "export A=\"1\""] {
-            assert_eq!(variables(text).unwrap().get("A").unwrap(), "1");
+            assert_eq!(read_variables(text).unwrap().0.get("A").unwrap(), "1");
         }
     }
 
@@ -281,7 +280,7 @@ mod tests {
 
     #[test]
     fn large_files_are_refused() {
-        assert_refused(&"#".repeat(BYTES_MAX + 1), "larger than 256 KiB");
+        assert_refused(&"#".repeat(StackSource::BYTES_MAX + 1), "larger than 256 KiB");
         assert_refused(&format!("x-a: &a [{}]\nx-b: [{}]", "1, ".repeat(500), "*a, ".repeat(500)), "too large to paste");
     }
 }

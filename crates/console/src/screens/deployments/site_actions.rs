@@ -95,7 +95,7 @@ async fn webserver_prompt(cx: &Context) -> Result<Prompt> {
         image_field(),
     ];
     let explanation = "A web server receives the requests for your host names, and passes them to jobs.".to_owned();
-    Ok(Prompt { title: "Create a web server".to_owned(), explanation, fields, back: cx.href("/sites", &[]), confirmation: None })
+    Ok(Prompt { title: "Create a web server".to_owned(), explanation, fields, back: cx.href("/sites", &[]), ..Prompt::default() })
 }
 
 fn add_webserver(cx: &Context) -> Result<Change> {
@@ -133,7 +133,7 @@ async fn site_prompt(cx: &Context) -> Result<Prompt> {
         ("none", "No new certificate"),
     ];
     let modes = Input::Choice(modes.map(|(value, label)| (value.to_owned(), label.to_owned())).into());
-    let fields = vec![
+    let mut fields = vec![
         Field::new("host", "Host name", Input::Line).value(cx.value("host")).required().help("Such as shop.example.org."),
         Field::new("backend", "Backend", Input::Line).value(backend).required().help("A job and its port, as in job:web:8080."),
         Field::new("webserver", "Web server", Input::Choice(names)).value(webserver),
@@ -142,9 +142,15 @@ async fn site_prompt(cx: &Context) -> Result<Prompt> {
         Field::new("acme_url", "For ACME: directory URL", Input::Line).help("Default: Let's Encrypt."),
         Field::new("pem", "For your own certificate: the chain and its key, as PEM", Input::Lines),
     ];
+    // The link that opens the form has the site's current backend.
+    if is_change {
+        for field in fields.iter_mut().take(3) {
+            *field = field.clone().current(cx.parameter(&field.name));
+        }
+    }
     let title = if is_change { "Change a site" } else { "Publish a job" }.to_owned();
     let explanation = "The host name must resolve to the web server. With a certificate, HTTP redirects to HTTPS.".to_owned();
-    Ok(Prompt { title, explanation, fields, back: cx.href("/sites", &[]), confirmation: None })
+    Ok(Prompt { title, explanation, fields, back: cx.href("/sites", &[]), ..Prompt::default() })
 }
 
 fn add_site(cx: &Context) -> Result<Change> {

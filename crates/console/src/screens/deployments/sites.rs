@@ -6,6 +6,7 @@ use super::{
     traffic::{self, backend_link, certificate},
 };
 use crate::context::{Context, search_field};
+
 use api::{
     Error, Result,
     collections::CollectMap as _,
@@ -47,9 +48,21 @@ pub async fn list(cx: &Context) -> Result<Page> {
     let notice = empty("No sites yet", "A site serves a job at a host name, over HTTP or HTTPS.", publish);
     page.add("", table_or(cx, Table::new(&["Host name", "Backends", "Certificate", "Web server"], sites), notice));
     if !webservers.is_empty() {
-        page.add("Web servers", vec![Block::Table(Table::new(&["Name", "State", "Servers", "Ports", "Actions"], webservers))]);
+        page.add(
+            "Web servers",
+            vec![Block::Table(
+                cx.paged_by("webservers", Table::new(&["Name", "State", "Servers", "Ports", "Actions"], webservers)),
+            )],
+        );
     }
     Ok(page)
+}
+
+/// Returns the URLs of the sites with these host names.
+pub async fn urls(cx: &Context, hosts: &[&str]) -> Result<Vec<Text>> {
+    let all: Vec<RecordView> = cx.get("/v1/webservers").await?;
+    let find = |host: &str| all.iter().filter_map(with_spec).find_map(|(_, spec)| Some(url(spec, host, spec.sites.get(host)?)));
+    Ok(hosts.iter().map(|host| find(host).unwrap_or_else(|| Text::plain(host))).collect())
 }
 
 /// Returns a site's URL with the port that the web server publishes for it.
@@ -77,11 +90,15 @@ pub async fn show(cx: &Context) -> Result<Page> {
     facts.extend(traffic::certificate_facts(cx, view, Some(host)).await?);
     page.add("", vec![Block::Facts(facts)]);
     traffic::add_sections(cx, &mut page, view, Some(host)).await?;
+
     let mut rows = Vec::new();
     for (path, to) in site.routes() {
         let url = format!("{host}{path}");
         let change =
             relabel(ADD.button(cx, &[("host", url.as_str()), ("backend", to), ("replace", "true"), webserver]), "Change");
+        if rows.is_empty() && !site.ingress {
+            page.buttons.splice(..0, change.clone());
+        }
         rows.push(vec![Text::Code(url), backend_link(cx, to), Text::Buttons(Vec::from_iter(change.filter(|_| !site.ingress)))]);
     }
     page.add("Backends", vec![Block::Table(cx.paged(Table::new(&["Path", "Backend", "Actions"], rows)))]);

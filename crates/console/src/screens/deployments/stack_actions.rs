@@ -1,34 +1,21 @@
-//! The actions that apply, undo, confirm and delete stacks.
+//! The actions that undo, confirm and delete stacks.
 
-use super::{
-    parts::{add_words, confirmed, deletion, given, named, prompt, ready, relabel},
-    pasted::{self, FILE_NAME, Pasted},
-};
+use super::parts::{add_words, confirmed, deletion, given, named, prompt, ready};
 use crate::{
     action::{Action, Change, Prompt},
     context::Context,
 };
 use api::{
-    Error, Name, Result, Span,
-    stack::{Action as Effect, ObjectChange, StackObject, StackPlan, StackRequest, StackView},
-    view::PullPolicy,
+    Error, Result,
+    stack::{Action as Effect, ObjectChange, StackPlan, StackView},
 };
-use base::supervise::Scope;
-use serde_json::{Value, json};
-use web::{Block, Button, Field, Input, Notice, Tone};
 
-pub static APPLY: Action = Action {
-    id: "stack-apply",
-    label: "Deploy",
-    route: "PUT /v1/stacks/x",
-    is_dangerous: false,
-    prompt: |cx| Box::pin(apply_prompt(cx)),
-    plan: |cx| Box::pin(apply(cx)),
-};
+use serde_json::{Value, json};
+use web::{Block, Field, Input, Notice, Tone};
 
 pub static UNDO: Action = Action {
     id: "stack-undo",
-    label: "Undo",
+    label: "Roll back",
     route: "POST /v1/stacks/x/undo",
     is_dangerous: false,
     prompt: |cx| ready(Ok(undo_prompt(cx))),
@@ -66,70 +53,14 @@ pub static PURGE: Action = Action {
     plan: |cx| ready(delete(cx, true)),
 };
 
-/// Returns the next step for a list that deploying something would fill.
-pub fn deploy_button(cx: &Context) -> Option<Button> {
-    relabel(APPLY.button(cx, &[]), "Deploy a file")
-}
-
-async fn apply_prompt(cx: &Context) -> Result<Prompt> {
-    let explanation = "The stack becomes equal to the file. If it does not become healthy, the change is undone.";
-    let file = Field::new("file", "Compose, Roost or Kubernetes file", Input::Lines).required();
-    let mut form = Prompt { title: "Deploy a stack".to_owned(), ..prompt(cx, "", explanation, "/stacks") };
-    form.fields = vec![
-        Field::new("name", "Name", Input::Line).value(cx.value("name")).required().help("A stack with this name is replaced."),
-        file.help("It cannot build images or use other files."),
-        Field::new("variables", "Variables", Input::Lines).help("One NAME=value on each line. For the command, export them."),
-        Field::new("pull", "Pull images even if the cluster has them", Input::Check),
-        Field::new("confirm_within", "Undo unless confirmed within", Input::Line).help("Optional, such as 5m."),
-    ];
-    if !cx.flag("edit") {
-        return Ok(form);
-    }
-    if cx.value("intent").is_empty() {
-        let path = named(cx, "stacks")?;
-        let view: StackView = cx.get(&path).await?;
-        form.fields[0] = Field::new("revision", "", Input::Hidden).value(view.stack.revision);
-        if cx.may("GET /v1/stacks/x/export") {
-            let objects: Vec<StackObject> = cx.get(&format!("{path}/export")).await?;
-            let name = view.stack.name;
-            let text = Scope::blocking(move || manifest::export(&objects, Some(&name))).await.map_err(Error::failed)??;
-            form.fields[1] = form.fields[1].clone().value(text).help("The current stack, as a Roost file. Edit or replace it.");
-        }
-    }
-    Ok(Prompt { fields: form.fields, ..prompt(cx, "Edit stack", explanation, "/stack") })
-}
-
-fn revision(cx: &Context) -> Result<Option<u32>> {
+pub fn revision(cx: &Context) -> Result<Option<u32>> {
     given(cx, "revision").map(str::parse).transpose().map_err(|_| Error::usage("the revision must be a whole number"))
-}
-
-async fn apply(cx: &Context) -> Result<Change> {
-    let stack = Name::parse("stack", cx.required("name")?)?;
-    let mut change = Change::new("PUT", named(cx, "stacks")?, &["apply", "-f", FILE_NAME, "--stack", stack.as_str()]);
-    let mut request = StackRequest { if_revision: revision(cx)?, ..StackRequest::default() };
-    if cx.flag("pull") {
-        request.pull = PullPolicy::Always;
-        add_words(&mut change.command, &["--pull", "always"]);
-    }
-    if let Some(within) = given(cx, "confirm_within") {
-        request.confirm_within = Some(within.parse::<Span>()?);
-        add_words(&mut change.command, &["--confirm-within", within]);
-    }
-    // The command is requested while the user types, and does not depend on the file.
-    if matches!(cx.value("intent"), "" | "command") {
-        return Ok(change);
-    }
-    let (text, variables) = (cx.required("file")?.to_owned(), pasted::variables(cx.value("variables"))?);
-    let names = cx.get(&format!("{}/names", change.path)).await?;
-    let loaded = Pasted { stack, names, project: cx.project.clone(), text, variables }.load().await?;
-    (request.objects, request.external, request.names) = (loaded.objects, loaded.externals, loaded.names);
-    Ok(Change { body: json!(request), notes: loaded.notes, preview: Some(|_, plan| show_plan(plan)), ..change })
 }
 
 fn undo_prompt(cx: &Context) -> Prompt {
     let help = "If empty, a change in progress is cancelled, or else the previous successful revision is restored.";
     let fields = vec![Field::new("revision", "Revision to restore", Input::Number).value(cx.value("revision")).help(help)];
-    Prompt { fields, ..prompt(cx, "Undo a change of", "The data in volumes and databases stays as it is.", "/stack") }
+    Prompt { fields, ..prompt(cx, "Roll back", "The data in volumes and databases stays as it is.", "/stack") }
 }
 
 fn undo(cx: &Context) -> Result<Change> {
@@ -161,7 +92,7 @@ fn delete(cx: &Context, remove_data: bool) -> Result<Change> {
     Ok(Change { preview: Some(|_, plan| show_plan(plan)), ..change })
 }
 
-fn show_plan(response: &Value) -> Vec<Block> {
+pub fn show_plan(response: &Value) -> Vec<Block> {
     let Ok(plan) = api::json::from_value::<StackPlan>(response.clone()) else {
         return vec![Block::Code(format!("{response:#}"))];
     };

@@ -3,15 +3,17 @@
 use super::{
     parts::{detail_page, empty, given, link, named, relabel, table_or},
     site_actions,
-    stack_actions::{APPLY, CONFIRM, DELETE, PURGE, UNDO, difference},
+    stack_actions::{CONFIRM, DELETE, PURGE, UNDO, difference},
+    stack_editor::APPLY,
 };
 use crate::context::{Context, search_field, segment};
+use crate::screens::charts;
 use api::{
     Result,
     object::ObjectKind,
     operation::OperationView,
     resource::Kind,
-    stack::{ObjectChange, RevisionState, Stack, StackMember, StackRevision, StackView},
+    stack::{ObjectChange, RevisionState, Stack, StackBuild, StackMember, StackRevision, StackView},
 };
 use web::{Block, Button, Notice, Page, Table, Text, Tone};
 
@@ -35,13 +37,14 @@ pub async fn list(cx: &Context) -> Result<Page> {
     Ok(page)
 }
 
-fn status(view: &StackView) -> (Tone, String) {
+pub fn status(view: &StackView) -> (Tone, String) {
     let unready = view.objects.iter().filter(|member| !member.ready).count();
     match view.stack.history.last().map(|last| last.state) {
         Some(RevisionState::Unconfirmed) => (Tone::Warning, "unconfirmed".to_owned()),
         _ if view.operation.is_some() => (Tone::Busy, "changing".to_owned()),
         _ if unready > 0 => (Tone::Bad, format!("{unready} of {} not ready", view.objects.len())),
-        None | Some(RevisionState::Applied) => (Tone::Good, "healthy".to_owned()),
+        None => (Tone::Neutral, "not deployed yet".to_owned()),
+        Some(RevisionState::Applied) => (Tone::Good, "healthy".to_owned()),
         Some(state) => (tone(state), state.as_str().to_owned()),
     }
 }
@@ -55,28 +58,53 @@ const fn tone(state: RevisionState) -> Tone {
     }
 }
 
-pub async fn show(cx: &Context) -> Result<Page> {
-    let path = named(cx, "stacks")?;
-    let view: StackView = cx.get(&path).await?;
+pub async fn show(cx: &Context, view: &StackView) -> Result<Page> {
+    let mut page =
+        Page { status: Some(status(view)), buttons: Vec::from_iter(edit_button(cx)), ..detail_page(cx, "Stacks", "/stacks") };
+    add_buttons(cx, &mut page, view);
+    page.add("", notices(cx, view).await?);
+    let objects = member_table(cx, &Vec::from_iter(&view.objects));
+    page.add("Objects", table_or(cx, objects, empty("No objects", "Deploying a file creates them.", None)));
+    page.add("Revisions", vec![revisions(cx, &view.stack)]);
+    page.add("Usage", charts::history(cx, &[(ObjectKind::Stack, view.stack.name.as_str())]).await);
+    Ok(page)
+}
+
+pub fn edit_button(cx: &Context) -> Option<Button> {
+    relabel(APPLY.button(cx, &[("name", cx.value("name")), ("edit", "true")]), "Edit")
+}
+
+/// Adds the actions that every stack has, and emphasises the one that its state calls for.
+pub fn add_buttons(cx: &Context, page: &mut Page, view: &StackView) {
     let (stack, subject) = (&view.stack, [("name", cx.value("name"))]);
-    let mut page = Page { status: Some(status(&view)), ..detail_page(cx, "Stacks", "/stacks") };
     let can_undo = view.operation.is_some() || previous(stack, stack.revision).is_some();
     page.buttons.extend(CONFIRM.button(cx, &subject).filter(|_| stack.confirm_by.is_some()));
-    page.buttons.extend(relabel(APPLY.button(cx, &[subject[0], ("edit", "true")]), "Edit"));
     page.buttons.extend(UNDO.button(cx, &subject).filter(|_| can_undo));
     page.buttons.extend(DELETE.button(cx, &subject));
     page.buttons.extend(PURGE.button(cx, &subject));
-    let notice = latest_change(cx, &view).await;
-    page.add("", Vec::from_iter(notice.map(Block::Notice)));
-    if let Some((from, to)) = given(cx, "from").zip(given(cx, "to")) {
-        let changes: Vec<ObjectChange> = cx.get(&format!("{path}/diff?from={}&to={}", segment(from), segment(to))).await?;
-        page.add(&format!("Changes from revision {from} to {to}"), vec![Block::Diff(difference(&changes))]);
+    if view.operation.is_some() || status(view).0 == Tone::Bad {
+        page.emphasise(&[CONFIRM.label, UNDO.label]);
     }
-    let objects = Table::new(&["Name", "Kind", "State", "Actions"], view.objects.iter().map(|one| member_row(cx, one)).collect());
-    page.add("Objects", table_or(cx, objects, empty("No objects", "Deploying a file creates them.", None)));
+}
+
+/// Describes the latest change, and the difference between the revisions in the parameters `from` and `to`.
+pub async fn notices(cx: &Context, view: &StackView) -> Result<Vec<Block>> {
+    let mut blocks = Vec::from_iter(latest_change(cx, view).await.map(Block::Notice));
+    if let Some((from, to)) = given(cx, "from").zip(given(cx, "to")) {
+        let path = format!("{}/diff?from={}&to={}", named(cx, "stacks")?, segment(from), segment(to));
+        let changes: Vec<ObjectChange> = cx.get(&path).await?;
+        blocks.extend([Block::Paragraph(format!("Changes from revision {from} to {to}:")), Block::Diff(difference(&changes))]);
+    }
+    Ok(blocks)
+}
+
+pub fn member_table(cx: &Context, members: &[&StackMember]) -> Table {
+    Table::new(&["Name", "Kind", "State", "Actions"], members.iter().map(|one| member_row(cx, one)).collect())
+}
+
+pub fn revisions(cx: &Context, stack: &Stack) -> Block {
     let rows = stack.history.iter().rev().map(|revision| revision_row(cx, stack, revision)).collect();
-    page.add("History", vec![Block::Table(Table::new(&["Revision", "State", "Change", "By", "Age", "Actions"], rows))]);
-    Ok(page)
+    Block::Table(Table::new(&["Revision", "State", "Change", "By", "Age", "Actions"], rows))
 }
 
 /// Describes the latest change, if it is in progress or has failed.
@@ -114,6 +142,7 @@ fn member_row(cx: &Context, member: &StackMember) -> Vec<Text> {
             link(cx, &format!("/{}", kind.as_str()), name)
         }
         ObjectKind::Other(own) if !cx.may(&format!("GET /v1/{}/x", own.plural())) => Text::plain(name),
+        ObjectKind::Other(Kind::Secret | Kind::Config) => link(cx, &format!("/{}", kind.as_str()), name),
         ObjectKind::Other(Kind::Db) => link(cx, "/database", name),
         ObjectKind::Other(Kind::Lb) => link(cx, "/balancer", name),
         ObjectKind::Other(Kind::Backup) => link(cx, "/backup", name),
@@ -133,9 +162,14 @@ fn previous(stack: &Stack, number: u32) -> Option<u32> {
 fn revision_row(cx: &Context, stack: &Stack, revision: &StackRevision) -> Vec<Text> {
     let (number, is_current) = (revision.number.to_string(), revision.number == stack.revision);
     let mut change = vec![match previous(stack, revision.number).filter(|_| cx.may("GET /v1/stacks/x/diff")) {
-        Some(from) => Text::link(&revision.summary, cx.with(&[("from", from.to_string().as_str()), ("to", number.as_str())])),
+        Some(from) => Text::link(
+            &revision.summary,
+            cx.with(&[("from", from.to_string().as_str()), ("to", number.as_str()), ("period", "")]),
+        ),
         None => Text::plain(&revision.summary),
     }];
+    let commit = revision.build.as_ref().and_then(|build| build.commit.as_deref());
+    change.extend(commit.map(|commit| Text::code(StackBuild::abbreviate(commit))));
     change.extend(revision.restores.map(|earlier| Text::Muted(format!("restores revision {earlier}"))));
     change.extend(revision.error.clone().map(Text::Muted));
     let restore = relabel(UNDO.button(cx, &[("name", stack.name.as_str()), ("revision", number.as_str())]), "Restore");

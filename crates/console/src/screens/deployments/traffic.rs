@@ -2,10 +2,11 @@
 
 use super::parts::fact;
 use crate::context::{Context, segment};
-use crate::screens::status;
+use crate::screens::{charts, status};
 use api::{
     Result, Timestamp,
     network::request_chain::{ChainHistory, Link as Hop, Part},
+    object::ObjectKind,
     resource::{
         Backend, RecordView, Spec,
         frontend::{backend::BackendTarget, https::CertificateView},
@@ -13,7 +14,7 @@ use api::{
     },
     stream::LogLine,
 };
-use web::{Block, Chart, Page, Step, Text, Tone};
+use web::{Block, Page, Step, Text, Tone};
 
 const DAY_MILLIS: u64 = 86_400_000;
 /// The maximum number of steps in a path. Working ones are left out first.
@@ -68,18 +69,19 @@ pub async fn add_sections(cx: &Context, page: &mut Page, service: &RecordView, h
         first(Tone::Bad, "failing").or_else(|| first(Tone::Warning, "degraded")).or_else(|| first(Tone::Busy, "starting"));
     page.status = Some(fault.unwrap_or_else(|| (Tone::Good, "serving".to_owned())));
     page.add("Path of a request", vec![Block::Path(stages(path))]);
+    if let Some(host) = host {
+        page.add("Traffic", charts::history(cx, &[(ObjectKind::Site, host)]).await);
+        return Ok(());
+    }
     let logged = logged_requests(cx, service).await;
     let counted = history.samples.iter().filter_map(|one| Some((one.at.0, one.requests_per_minute? as f64))).collect();
     let connections = history.samples.iter().filter_map(|one| Some((one.at.0, one.connections? as f64))).collect();
-    let mut charts = vec![
-        Chart { title: "Requests".to_owned(), unit: "/min".to_owned(), points: logged.unwrap_or(counted), limit: None },
-        Chart { title: "Open connections".to_owned(), points: connections, ..Chart::default() },
+    let all = [
+        charts::of_samples("Requests", "/min", logged.unwrap_or(counted)),
+        charts::of_samples("Open connections", "", connections),
     ];
-    charts.retain(|chart| !chart.points.is_empty());
-    if !charts.is_empty() {
-        let title = if host.is_some() { format!("Traffic of all sites on {name}") } else { "Traffic".to_owned() };
-        page.add(&title, vec![Block::Charts(charts)]);
-    }
+    let all = Vec::from_iter(all.into_iter().flatten());
+    page.add("Traffic", Vec::from_iter((!all.is_empty()).then_some(Block::Charts(all))));
     Ok(())
 }
 
@@ -130,11 +132,7 @@ fn steps(hops: &[Hop], href: &dyn Fn(&str) -> Option<String>) -> Vec<(String, St
 
 /// Returns the request rate of an Nginx from the end of its access logs, because it has no counter of all requests.
 async fn logged_requests(cx: &Context, service: &RecordView) -> Option<Vec<(u64, f64)>> {
-    let has_log = match &service.record.spec {
-        Spec::Webserver(spec) => !spec.quiet,
-        Spec::Lb(spec) => spec.engine == Engine::Nginx && spec.log,
-        _ => false,
-    };
+    let has_log = matches!(&service.record.spec, Spec::Lb(spec) if spec.engine == Engine::Nginx && spec.log);
     if !has_log || !cx.may("GET /v1/containers/x/logs") {
         return None;
     }

@@ -2,6 +2,7 @@
 
 use super::{PING_INTERVAL, Subject, optional, signed_out};
 use crate::context::Context;
+use crate::screens::{data::parts::utc, workloads::parts::shorten};
 use api::{
     Error, InstanceId, Name, Result, Span, Timestamp, path,
     stream::{
@@ -19,7 +20,7 @@ use futures_util::{
 };
 use serde::Serialize;
 use std::future::ready;
-use web::{Block, Field, Input, Page, visible};
+use web::{Block, Field, Input, Page, styled, visible};
 
 pub const STREAM: &str = "/stream/logs";
 pub const DOWNLOAD: &str = "/stream/download";
@@ -29,6 +30,9 @@ const TAIL_LINES: u64 = 2000;
 const BATCH_ENTRIES: usize = 256;
 /// The most characters of a line that a page shows, because browsers lay out long lines slowly.
 const MAX_LINE_CHARS: usize = 8192;
+/// The number of lines on an application's page, and how long an open page reuses them.
+const RECENT_LINES: usize = 15;
+const RECENT_REUSE: Span = Span::seconds(3);
 
 type Entries = BoxStream<'static, Entry>;
 
@@ -36,7 +40,16 @@ type Entries = BoxStream<'static, Entry>;
 #[serde(tag = "kind", rename_all = "snake_case")]
 enum Entry {
     /// A line. Only those of a job have a name and an instance.
-    Line { at: u64, name: String, instance: Option<InstanceId>, stderr: bool, text: String },
+    Line {
+        at: u64,
+        name: String,
+        instance: Option<InstanceId>,
+        stderr: bool,
+        text: String,
+        /// If the line has colours: its parts, each as style classes and a text.
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        parts: Vec<(String, String)>,
+    },
     /// A part of the log cannot be read.
     Warning { text: String },
     /// The stream has broken off.
@@ -47,7 +60,7 @@ enum Entry {
 
 impl Entry {
     fn line(name: String, instance: Option<InstanceId>, line: LogLine) -> Self {
-        Self::Line { at: line.at.0, name, instance, stderr: line.stderr, text: line.message }
+        Self::Line { at: line.at.0, name, instance, stderr: line.stderr, text: line.message, parts: Vec::new() }
     }
 
     fn of_job(entry: Result<JobLogEntry>) -> Option<Self> {
@@ -60,11 +73,20 @@ impl Entry {
     }
 
     fn for_page(mut self) -> Self {
-        if let Self::Line { text, .. } | Self::Warning { text } | Self::Failure { text } = &mut self {
-            *text = match text.char_indices().nth(MAX_LINE_CHARS) {
-                Some((end, _)) => format!("{}… (the download has the whole line)", visible(&text[..end])),
-                None => visible(text),
-            };
+        let (text, parts) = match &mut self {
+            Self::Line { text, parts, .. } => (text, Some(parts)),
+            Self::Warning { text } | Self::Failure { text } => (text, None),
+            Self::End => return self,
+        };
+        if let Some((end, _)) = text.char_indices().nth(MAX_LINE_CHARS) {
+            text.replace_range(end.., "… (the download has the whole line)");
+        }
+        match parts.filter(|_| text.contains('\x1b')) {
+            Some(parts) => {
+                parts.extend(styled(text).into_iter().map(|(classes, part)| (classes, visible(&part))));
+                *text = parts.iter().map(|part| part.1.as_str()).collect();
+            }
+            None => *text = visible(text),
         }
         self
     }
@@ -90,6 +112,22 @@ pub async fn page(cx: &Context) -> Result<Page> {
     let query = ["name", "container", "q", "since", "until"].map(|key| (key, cx.value(key)));
     page.add("", vec![Block::Logs { stream: cx.href(STREAM, &query), download: cx.href(DOWNLOAD, &query) }]);
     Ok(page)
+}
+
+/// Returns the last lines of some jobs together.
+pub async fn recent(cx: &Context, jobs: &[Name]) -> Block {
+    let query = JobLogQuery { follow: false, since: None, tail: Some(RECENT_LINES), grep: None, container: None, server: None };
+    let entries = match cx.get_part(&query.path(jobs), RECENT_REUSE).await.and_then(|reply| reply.lines::<JobLogEntry>()) {
+        Ok(entries) => entries,
+        Err(error) => return Block::Paragraph(format!("The logs cannot be shown: {}.", error.message)),
+    };
+    let mut lines = Vec::from_iter(entries.into_iter().filter_map(|entry| match Entry::of_job(Ok(entry))? {
+        Entry::Line { at, name, text, .. } => Some((format!("{} {name}", utc(Timestamp(at))), shorten(&text))),
+        Entry::Warning { text } => Some(("warning".to_owned(), text)),
+        _ => None,
+    }));
+    lines.drain(..lines.len().saturating_sub(RECENT_LINES));
+    if lines.is_empty() { Block::Paragraph("Nothing has been logged yet.".to_owned()) } else { Block::LogLines(lines) }
 }
 
 /// Streams the last lines and then new ones. With `resume`, it starts with all lines from that time instead.

@@ -3,6 +3,8 @@
 mod logs;
 mod terminal;
 
+pub use logs::recent as recent_logs;
+
 use crate::{
     action::{Action, Screen},
     context::Context,

@@ -84,8 +84,11 @@ async fn current(cx: &Context) -> Result<(Autoscaler, u64)> {
 }
 
 async fn ask(cx: &Context) -> Result<Prompt> {
-    let (rule, _) = current(cx).await?;
-    let number = |key: &str, label: &str, value: Option<u32>| Field::new(key, label, Input::Number).value(forms::or_empty(value));
+    let (rule, generation) = current(cx).await?;
+    let number = |key: &str, label: &str, value: Option<u32>| Field {
+        is_current: generation > 0,
+        ..Field::new(key, label, Input::Number).value(forms::or_empty(value))
+    };
     let idle = forms::or_empty(rule.zero_after.map(|span| format!("{}s", span.0 / 1000)));
     let fields = vec![
         Field::new("name", "Job", Input::Line).value(cx.value("name")).required(),
@@ -95,15 +98,17 @@ async fn ask(cx: &Context) -> Result<Prompt> {
         number("memory", "Target memory use, in per cent", rule.memory),
         number("connections", "Target connections per instance", rule.connections),
         number("requests", "Target requests per second and instance", rule.requests),
-        Field::new("zero-after", "Sleep when idle for", Input::Line).value(idle).help("Such as 15m. A connection wakes the job."),
+        Field::new("zero-after", "Sleep when idle for", Input::Line)
+            .current(idle)
+            .help("Such as 15m. A connection wakes the job."),
     ];
     let explanation = "Adds and removes instances to keep the load near the targets.".to_owned();
     Ok(Prompt {
         title: "Autoscale a job".to_owned(),
         explanation,
         fields,
-        confirmation: None,
         back: cx.href("/autoscaling", &[]),
+        ..Prompt::default()
     })
 }
 

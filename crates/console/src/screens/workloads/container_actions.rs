@@ -49,15 +49,23 @@ pub static DELETE: Action = Action {
 async fn limits(cx: &Context) -> Result<[(&'static str, &'static str, String); 3]> {
     let ContainerView { limits, .. } = cx.get(&forms::subject_path(cx, "container")?).await?;
     Ok([
-        ("memory", "Memory, such as 512M", forms::or_empty(limits.memory)),
-        ("cpu", "CPU cores, such as 0.5", forms::or_empty(limits.cpu)),
+        ("memory", "Memory", forms::or_empty(limits.memory)),
+        ("cpu", "CPU cores", forms::or_empty(limits.cpu)),
         ("pids", "Processes", forms::or_empty(limits.pids)),
     ])
 }
 
 async fn ask_limits(cx: &Context) -> Result<Prompt> {
-    let fields = limits(cx).await?.map(|(key, label, value)| Field::new(key, label, Input::Line).value(value)).into();
-    Ok(Prompt { fields, ..forms::prompt(cx, "container", "Change the limits of", "An empty field removes the limit.")? })
+    let fields = limits(cx).await?.map(|(key, label, value)| Field::new(key, label, Input::Line).current(value)).into();
+    Ok(Prompt {
+        fields,
+        ..forms::prompt(
+            cx,
+            "container",
+            "Change the limits of",
+            "Write memory as in 512M, and cores as in 0.5. An empty field removes the limit.",
+        )?
+    })
 }
 
 /// Sends only the edited limits, because the form shows rounded sizes.

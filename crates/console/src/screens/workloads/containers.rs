@@ -2,10 +2,11 @@
 
 use super::{container_actions as actions, forms, job_actions, parts, usage};
 use crate::context::{Context, search_field};
-use crate::screens::status;
+use crate::screens::{charts, status, variables};
 use api::{
     Result,
     image::ImageRecord,
+    object::ObjectKind,
     view::{ContainerDetail, ContainerView, InstanceState},
 };
 use web::{Block, Button, Field, Input, Link, Page, Table, Text};
@@ -56,8 +57,11 @@ pub async fn show(cx: &Context) -> Result<Page> {
     facts.extend(view.job.is_some().then(|| ("Revision", Text::plain(view.revision))));
     facts.extend(parts::template_facts(&template));
     page.add("Details", vec![Block::Facts(parts::labelled(facts))]);
-    page.add("Usage", usage::charts(cx, std::slice::from_ref(&view)).await);
+    page.add("Variables", variables::table(cx, &template, None));
+    page.add("Usage", usage::charts(cx, &view).await);
     if view.job.is_none() {
+        page.emphasise(&[actions::START.label, actions::UNFREEZE.label]);
+        page.add("Usage", charts::history(cx, &[(ObjectKind::Container, &view.name)]).await);
         let all: Vec<ImageRecord> = cx.get(&format!("{path}/snapshots")).await?;
         page.add("Snapshots", Vec::from_iter((!all.is_empty()).then(|| snapshots(cx, &view.name, &all))));
     }

@@ -2,7 +2,7 @@
 
 use crate::action::{Change, Prompt};
 use crate::context::{Context, segment};
-use api::{Error, Result};
+use api::{Error, Result, view::JobView};
 use futures_util::future::BoxFuture;
 use std::str::FromStr;
 
@@ -29,6 +29,11 @@ pub fn ready<T: Send + 'static>(result: Result<T>) -> BoxFuture<'static, Result<
 /// Returns the API path of the page's subject.
 pub fn subject_path(cx: &Context, noun: &str) -> Result<String> {
     Ok(format!("/v1/{noun}s/{}", segment(cx.required("name")?)))
+}
+
+/// Reads the job that the page is about, without its instances.
+pub async fn job(cx: &Context) -> Result<JobView> {
+    cx.get(&format!("{}?last_slot=0", subject_path(cx, "job")?)).await
 }
 
 pub fn prompt(cx: &Context, noun: &str, label: &str, explanation: &str) -> Result<Prompt> {

@@ -1,15 +1,19 @@
 //! The actions on jobs.
 
 use super::forms::{self, verb};
+use super::revisions;
 use crate::action::{Action, Change, Prompt};
 use crate::context::{Context, segment};
+use crate::{
+    difference,
+    screens::variables::{self, Edit},
+};
 use api::{
     Error, Name, Result,
     spec::{ContainerTemplate, ImageRef, Limits, PodTemplate, PublishedPort, Restart, Schedule, TaskRules},
-    view::{JobView, LaunchRequest, UpgradeRequest},
+    view::{LaunchRequest, UpgradeRequest},
 };
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
 use web::{Field, Input};
 
 pub static RESTART: Action = verb!("job", "restart", "Restart", "Replaces the instances in batches, with the same settings.");
@@ -52,7 +56,7 @@ pub static ROLLBACK: Action = Action {
     route: "POST /v1/jobs/x/upgrade",
     is_dangerous: false,
     prompt: |cx| forms::ready(ask_rollback(cx)),
-    plan: |cx| forms::ready(rollback(cx)),
+    plan: |cx| Box::pin(rollback(cx)),
 };
 
 pub static RUN: Action = Action {
@@ -77,7 +81,7 @@ pub static DELETE: Action = Action {
 
 /// The settings that both a new job and an upgrade take.
 struct Settings {
-    env: BTreeMap<String, String>,
+    env: Edit,
     command: Vec<String>,
     limits: Limits,
 }
@@ -86,8 +90,7 @@ impl Settings {
     fn fields() -> [Field; 4] {
         [
             Field::new("command", "Command", Input::Line).help("Replaces the image's command."),
-            Field::new("env", "Environment", Input::Lines)
-                .help("One KEY=VALUE on each line. The command line takes the values from your shell."),
+            variables::paste_field("Variables"),
             Field::new("memory", "Memory limit", Input::Line).help("Such as 512M."),
             Field::new("cpu", "CPU limit", Input::Line).help("In cores, such as 0.5."),
         ]
@@ -95,7 +98,7 @@ impl Settings {
 
     fn read(cx: &Context) -> Result<Self> {
         Ok(Self {
-            env: parse_environment(cx.value("env"))?,
+            env: Edit::read(cx)?,
             command: shlex::split(cx.value("command"))
                 .ok_or_else(|| Error::usage("the command has an unclosed quotation mark"))?,
             limits: Limits {
@@ -106,23 +109,30 @@ impl Settings {
         })
     }
 
+    /// Returns what an upgrade with these settings changes in a job's main container.
+    fn difference(&self, cx: &Context, main: &ContainerTemplate) -> Vec<String> {
+        let all = [
+            ("image", main.image.name.clone()),
+            ("command", shlex::try_join(main.command.iter().flatten().map(String::as_str)).unwrap_or_default()),
+            ("memory", forms::or_empty(main.limits.memory)),
+            ("cpu", forms::or_empty(main.limits.cpu)),
+        ];
+        let given = all.iter().filter(|(key, _)| !cx.value(key).trim().is_empty());
+        given
+            .flat_map(|(key, before)| difference::setting(key, before, cx.value(key).trim()))
+            .chain(self.env.difference(&main.env))
+            .collect()
+    }
+
     /// Ends the command line. The values of variables are left out, because they may be secret.
     fn add_flags(&self, cx: &Context, change: &mut Change) {
         forms::add_flags(cx, change, &["memory", "cpu"], None);
-        change.command.extend(self.env.keys().flat_map(|key| ["--env".to_owned(), key.clone()]));
+        self.env.describe(change);
         if !self.command.is_empty() {
             change.command.push("--".to_owned());
             change.command.extend_from_slice(&self.command);
         }
     }
-}
-
-fn parse_environment(text: &str) -> Result<BTreeMap<String, String>> {
-    let pairs = text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty()).map(|(at, line)| {
-        let pair = line.split_once('=').map(|(key, value)| (key.trim().to_owned(), value.to_owned()));
-        pair.ok_or_else(|| Error::usage(format!("line {} of the environment has no value: write KEY=VALUE", at + 1)))
-    });
-    pairs.collect()
 }
 
 async fn has_image(cx: &Context, image: &str) -> bool {
@@ -147,7 +157,7 @@ fn ask_add(cx: &Context) -> Prompt {
     ];
     fields.extend(Settings::fields());
     let explanation = "A job runs instances of an image, and replaces those that fail.".to_owned();
-    Prompt { title: "Create a job".to_owned(), explanation, fields, confirmation: None, back: cx.href("/jobs", &[]) }
+    Prompt { title: "Create a job".to_owned(), explanation, fields, back: cx.href("/jobs", &[]), ..Prompt::default() }
 }
 
 async fn add(cx: &Context) -> Result<Change> {
@@ -161,7 +171,7 @@ async fn add(cx: &Context) -> Result<Change> {
     change.next = has_image(cx, &image).await.then(|| cx.href("/job", &[("name", name.as_str())]));
     let schedule = forms::optional(cx, "schedule", "0 3 * * *")?.map(|cron| Schedule { cron, ..Schedule::default() });
     let mut template = PodTemplate::new(ContainerTemplate {
-        env: settings.env,
+        env: settings.env.set,
         command: Some(settings.command).filter(|command| !command.is_empty()),
         limits: settings.limits,
         restart: if schedule.is_some() { Restart::No } else { Restart::Always },
@@ -178,8 +188,8 @@ async fn add(cx: &Context) -> Result<Change> {
 }
 
 async fn ask_scale(cx: &Context) -> Result<Prompt> {
-    let job: JobView = cx.get(&format!("{}?last_slot=0", forms::subject_path(cx, "job")?)).await?;
-    let mut fields = vec![Field::new("count", "Instances", Input::Number).value(job.spec.count).required()];
+    let job = forms::job(cx).await?;
+    let mut fields = vec![Field::new("count", "Instances", Input::Number).current(job.spec.count).required()];
     if let Some(most) = job.spec.placement.per_server.filter(|_| cx.may(ADD.route)) {
         let field = Field::new("per-server", "Most instances per server", Input::Number).value(cx.value("per-server"));
         fields.push(field.help(&format!("Leave it empty to keep {most}.")));
@@ -206,9 +216,11 @@ async fn upgrade(cx: &Context) -> Result<Change> {
     let (mut change, settings) = (forms::post(cx, "job", "upgrade")?, Settings::read(cx)?);
     forms::add_flags(cx, &mut change, &["image"], None);
     settings.add_flags(cx, &mut change);
+    let job = forms::job(cx).await?;
+    change.difference = revisions::active_template(&job).containers.first().map(|main| settings.difference(cx, main));
     let request = UpgradeRequest {
         image: forms::optional(cx, "image", "nginx:1.27")?,
-        env: settings.env,
+        env: settings.env.set,
         command: Some(settings.command).filter(|command| !command.is_empty()),
         limits: Some(settings.limits).filter(|limits| *limits != Limits::default()),
         dry_run: forms::is_dry_run(cx),
@@ -230,9 +242,10 @@ fn ask_rollback(cx: &Context) -> Result<Prompt> {
     Ok(Prompt { fields, ..forms::prompt(cx, "job", "Roll back", "Replaces the instances with those of an earlier revision.")? })
 }
 
-fn rollback(cx: &Context) -> Result<Change> {
+async fn rollback(cx: &Context) -> Result<Change> {
     let (revision, mut change) = (forms::optional::<u32>(cx, "revision", "2")?, forms::post(cx, "job", "rollback")?);
     change.command.extend(revision.map(|revision| revision.to_string()));
+    change.difference = revisions::rollback_difference(&forms::job(cx).await?, revision);
     let body = json!({"rollback": revision.unwrap_or(0), "dry_run": forms::is_dry_run(cx)});
     Ok(Change { path: format!("{}/upgrade", forms::subject_path(cx, "job")?), body, ..change })
 }
@@ -245,16 +258,4 @@ fn run(cx: &Context) -> Result<Change> {
 fn delete(cx: &Context) -> Result<Change> {
     let change = Change::new("DELETE", forms::subject_path(cx, "job")?, &["job", "delete", cx.value("name")]);
     Ok(Change { next: Some(cx.href("/jobs", &[])), ..change })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::parse_environment;
-
-    #[test]
-    fn an_environment_keeps_its_values_and_is_never_quoted() {
-        assert_eq!(parse_environment("A=b=c\r\n\r\nB=\r\n").unwrap().into_values().collect::<Vec<_>>(), ["b=c", ""]);
-        let error = parse_environment("A=1\nhunter2").unwrap_err().to_string();
-        assert!(error.contains("line 2") && !error.contains("hunter2"));
-    }
 }

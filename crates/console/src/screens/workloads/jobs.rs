@@ -1,12 +1,13 @@
 //! The lists of jobs and schedules, and the page of a job.
 
-use super::{autoscaling, forms, job_actions as actions, parts, revisions, usage};
+use super::{autoscaling, forms, job_actions as actions, job_variables, parts, revisions};
 use crate::context::{Context, search_field, segment};
-use crate::screens::{data::parts::time, deployments::site_actions, status};
+use crate::screens::{charts, data::parts::time, deployments::site_actions, status, variables};
 use api::{
     Result,
+    object::ObjectKind,
     plan::RolloutState,
-    view::{JobView, Problem, RunState, RunView, overview::PAGE_ROWS},
+    view::{JobView, Problem, RunState, RunView},
 };
 use web::{Block, Button, Link, Notice, Page, Table, Text, Tone};
 
@@ -23,7 +24,7 @@ fn first_cells(cx: &Context, job: &JobView) -> Vec<Text> {
     ]
 }
 
-fn healthy(job: &JobView) -> Text {
+pub fn healthy(job: &JobView) -> Text {
     Text::optional(job.spec.schedule.is_none().then(|| format!("{} of {}", job.diagnosed().healthy, job.wanted())))
 }
 
@@ -66,6 +67,7 @@ pub async fn show(cx: &Context) -> Result<Page> {
     let (name, (tone, state)) = (job.spec.name.as_str(), status::job(job.diagnosed()));
     let mut page = Page { status: Some((tone, state.to_owned())), buttons: buttons(cx, &job), ..Page::new(name) };
     page.parents.push(Link::new("Jobs", cx.href("/jobs", &[])));
+    page.emphasise(&main_actions(&job));
     // The rollout's own section explains a rollback.
     let is_rollback = job.diagnosed().problem == Some(Problem::RolledBack);
     page.add("Problems", if is_rollback { Vec::new() } else { Vec::from_iter(parts::why(cx, tone, name).await) });
@@ -78,15 +80,28 @@ pub async fn show(cx: &Context) -> Result<Page> {
         page.add("", vec![Block::Figures(parts::labelled(figures))]);
         let table = parts::instances(cx, &format!("/v1/containers?of={}", segment(name))).await?;
         page.add("Instances", parts::table_or(cx, table, "The job has no instances.", None));
-        page.add("Usage", usage::charts(cx, &job.instances).await);
     }
     if job.spec.run.is_none() {
         let all: Vec<RunView> = cx.get(&format!("{path}/runs")).await?;
         page.add("Latest runs", Vec::from_iter((!all.is_empty()).then(|| runs(cx, all))));
+        page.add("Usage", charts::history(cx, &[(ObjectKind::Job, name)]).await);
     }
+    let stack = job.metadata.as_ref().and_then(|own| own.owner.as_ref()).filter(|owner| owner.kind == ObjectKind::Stack);
+    facts.extend(stack.map(|stack| ("Stack", parts::link(cx, "/stack", &stack.name))));
+    page.add("Variables", variables::table(cx, revisions::active_template(&job), None));
     page.add("Details", vec![Block::Facts(parts::labelled(facts))]);
-    page.add("Revisions", revisions::blocks(cx, &job));
+    page.add("Revisions", revisions::blocks(cx, &job, &actions::ROLLBACK));
     Ok(page)
+}
+
+/// Returns the labels of the actions that fit a job's state, best first.
+fn main_actions(job: &JobView) -> Vec<&'static str> {
+    match job.diagnosed().problem {
+        _ if job.spec.stopped || job.spec.paused => Vec::new(),
+        Some(Problem::Failing) => vec![actions::ROLLBACK.label, "Logs"],
+        Some(Problem::RolledBack) => vec![actions::UPGRADE.label],
+        _ => vec![actions::PAUSE.label],
+    }
 }
 
 fn buttons(cx: &Context, job: &JobView) -> Vec<Button> {
@@ -98,6 +113,7 @@ fn buttons(cx: &Context, job: &JobView) -> Vec<Button> {
         (&actions::RUN, !is_service),
         (&actions::SCALE, is_service && !spec.placement.global),
         (&actions::UPGRADE, true),
+        (&job_variables::EDIT, true),
         (&actions::ROLLBACK, spec.history.iter().any(|past| !past.failed && past.revision != job.active_revision())),
         (&actions::PAUSE, !spec.paused && rollout_state(job) == Some(RolloutState::Running)),
         (&autoscaling::SET, is_service && !spec.placement.global),
@@ -107,7 +123,8 @@ fn buttons(cx: &Context, job: &JobView) -> Vec<Button> {
     let offered: Vec<_> = offered.iter().filter(|(_, applies)| *applies && spec.run.is_none()).map(|one| one.0).collect();
     let mut all = parts::buttons(cx, name, &offered);
     all.extend(site_actions::ADD.button(cx, &[("job", name)]).filter(|_| is_service && spec.run.is_none()));
-    all.extend(parts::logs_button(cx, name));
+    let place = all.len().min(1);
+    all.splice(place..place, parts::logs_button(cx, name));
     // In a crash loop, the button would come and go, and move the others.
     all.extend(job.instances.iter().filter(|one| !one.recovering).find_map(|one| parts::terminal_button(cx, one)));
     all.extend(actions::DELETE.button(cx, &[("name", name)]));
@@ -135,7 +152,7 @@ fn rollout(job: &JobView) -> Vec<Block> {
 
 fn runs(cx: &Context, mut all: Vec<RunView>) -> Block {
     all.sort_unstable_by_key(|run| run.at);
-    let rows = all.iter().rev().take(PAGE_ROWS).map(|run| {
+    let rows = all.iter().rev().map(|run| {
         let tone = match run.state {
             RunState::Completed => Tone::Good,
             RunState::Failed => Tone::Bad,
@@ -151,5 +168,5 @@ fn runs(cx: &Context, mut all: Vec<RunView>) -> Block {
             Text::optional(run.message.as_deref().map(parts::shorten)),
         ]
     });
-    Block::Table(Table::new(&["Run", "State", "Time", "Duration", "Exit code", "Message"], rows.collect()))
+    Block::Table(cx.paged_by("runs", Table::new(&["Run", "State", "Time", "Duration", "Exit code", "Message"], rows.collect())))
 }

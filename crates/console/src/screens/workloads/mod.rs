@@ -1,17 +1,20 @@
 //! The overview, and the screens of jobs, containers, servers, schedules and autoscaling.
 
-mod alerts;
 mod autoscaling;
 mod container_actions;
 mod containers;
-mod forms;
+pub mod forms;
 mod job_actions;
+mod job_variables;
 mod jobs;
+mod other_problems;
 mod overview;
-mod parts;
+pub mod parts;
 mod revisions;
 mod servers;
 mod usage;
+
+pub use {jobs::healthy, revisions::active_template};
 
 use crate::action::{Action, Screen};
 
@@ -31,6 +34,7 @@ pub static ACTIONS: &[&Action] = &[
     &job_actions::ADD,
     &job_actions::SCALE,
     &job_actions::UPGRADE,
+    &job_variables::EDIT,
     &job_actions::ROLLBACK,
     &job_actions::RESTART,
     &job_actions::STOP,

@@ -1,9 +1,14 @@
 //! The first page: the problems with their remedies, then the map of servers and instances.
 
-use super::{alerts, container_actions, job_actions, parts, servers};
+use super::{container_actions, job_actions, other_problems, parts, servers};
 use crate::action::Action;
 use crate::context::Context;
-use crate::screens::status;
+use crate::screens::{
+    administration::project_table,
+    data::parts::link_button,
+    deployments::{CREATE_APPLICATION, deploy_button},
+    status,
+};
 use api::{
     Result,
     view::{
@@ -11,23 +16,23 @@ use api::{
         overview::{Overview, PAGE_ROWS, WorkloadProblem},
     },
 };
-use web::{Block, Button, Link, Notice, Page, Text, Tone};
+use web::{Block, Link, Notice, Page, Text, Tone};
 
 /// The most servers whose problems are explained. The map shows the others.
 const MAX_SERVER_PROBLEMS: usize = 4;
 
+/// In the project `default`, an administrator or an auditor gets the overview of all projects.
 pub async fn show(cx: &Context) -> Result<Page> {
+    let is_wide = cx.sees_all_projects() && cx.project == api::project::DEFAULT;
+    let (cx, projects) = &if is_wide { cx.with_projects().await? } else { (cx.clone(), Vec::new()) };
     let mut overview: Overview = cx.get("/v1/overview").await?;
-    let mut page = Page::new("Overview");
-    let alerts = Box::pin(alerts::all(cx)).await;
-    if cx.may("PUT /v1/stacks/x") {
-        page.buttons.push(Button {
-            text: "Deploy a file".to_owned(),
-            href: cx.href("/do/stack-apply", &[]),
-            is_dangerous: false,
-        });
+    let mut page = Page::new(if is_wide { "Overview of all projects" } else { "Overview" });
+    let mut alerts = Box::pin(other_problems::all(cx, &overview.problems)).await;
+    if cx.sees_all_projects() && !is_wide {
+        alerts.extend(elsewhere(cx).await?);
     }
-    page.buttons.extend(job_actions::ADD.button(cx, &[]));
+    page.buttons
+        .extend([CREATE_APPLICATION.button(cx, &[]), deploy_button(cx), job_actions::ADD.button(cx, &[])].into_iter().flatten());
     let of_servers = overview.servers.iter().filter_map(|one| servers::problem(cx, &one.server)).take(MAX_SERVER_PROBLEMS);
     let mut problems: Vec<_> = of_servers.chain(overview.problems.iter().map(|one| problem(cx, one))).collect();
     if overview.problem_count > overview.problems.len() {
@@ -38,23 +43,39 @@ pub async fn show(cx: &Context) -> Result<Page> {
     }
     let is_serious = overview.problem_count > 0 || alerts.iter().any(|alert| alert.tone == Tone::Bad);
     problems.extend(alerts.into_iter().map(Block::Notice));
-    page.status = status(&overview, is_serious, problems.len(), cx.may(api::path::CLUSTER_STATUS));
+    page.status =
+        status(&overview, is_serious, problems.len(), is_wide || cx.roles.len() == 1 && cx.may(api::path::CLUSTER_STATUS));
     page.add("Problems", problems);
+    let list = |path| cx.href(if is_wide { "/projects" } else { path }, &[]);
     let mut summary = vec![Block::Figures(parts::labelled(vec![
         ("Servers", Text::link(overview.server_count, cx.href("/servers", &[]))),
-        ("Jobs", Text::link(overview.jobs, cx.href("/jobs", &[]))),
-        ("Healthy instances", Text::link(format!("{} of {}", overview.healthy, overview.instances), cx.href("/containers", &[]))),
+        ("Jobs", Text::link(overview.jobs, list("/jobs"))),
+        ("Healthy instances", Text::link(format!("{} of {}", overview.healthy, overview.instances), list("/containers"))),
         ("Workloads with problems", Text::plain(overview.problem_count)),
     ]))];
     if overview.jobs + overview.instances + overview.problem_count == 0 && overview.servers.iter().all(|one| one.instances == 0) {
-        let lines = ["Deploy a Compose file, or create a job from an image.".to_owned()];
+        let lines = ["Deploy a git repository or a Compose file, or create a job from an image.".to_owned()];
         summary.push(Block::Empty(Notice {
             buttons: std::mem::take(&mut page.buttons),
             ..parts::notice(Tone::Neutral, "Nothing runs yet", &lines)
         }));
     }
     page.add("", summary);
-    let map = if overview.server_count > PAGE_ROWS {
+    page.add("Projects", Vec::from_iter(is_wide.then(|| Block::Table(project_table(cx, projects, Some(&overview))))));
+    page.add("Servers", vec![server_map(cx, &mut overview)]);
+    Ok(page)
+}
+
+/// Tells an administrator who has selected one project about the problems of the others.
+async fn elsewhere(cx: &Context) -> Result<Option<Notice>> {
+    let all: Overview = cx.widened().await?.get("/v1/overview?brief=true").await?;
+    let count = all.problem_count - all.problems_by_project.get(&cx.project).unwrap_or(&0);
+    let notice = parts::notice(Tone::Warning, &format!("Workloads with problems in other projects: {count}"), &[]);
+    Ok((count > 0).then(|| Notice { buttons: vec![link_button("Show all projects", "/".to_owned())], ..notice }))
+}
+
+fn server_map(cx: &Context, overview: &mut Overview) -> Block {
+    if overview.server_count > PAGE_ROWS {
         let mut table = servers::table(cx, &overview.servers);
         table.summary = format!("{} of {}, those with problems first", table.rows.len(), overview.server_count);
         table.pages.push(Link::new("All servers", cx.href("/servers", &[])));
@@ -63,19 +84,17 @@ pub async fn show(cx: &Context) -> Result<Page> {
         // A tile keeps its place when its server fails.
         overview.servers.sort_unstable_by_key(|one| one.server.spec.number);
         Block::Tiles(overview.servers.iter().map(|one| servers::tile(cx, one)).collect())
-    };
-    page.add("Servers", vec![map]);
-    Ok(page)
+    }
 }
 
 /// Warnings alone give no status, because they often precede the loss of a server, which is announced once.
-fn status(overview: &Overview, is_serious: bool, problems: usize, sees_managers: bool) -> Option<(Tone, String)> {
+fn status(overview: &Overview, is_serious: bool, problems: usize, sees_everything: bool) -> Option<(Tone, String)> {
     if overview.lost_servers > 0 {
         Some(servers::cluster_status(overview))
     } else if is_serious {
         Some((Tone::Bad, "Needs attention".to_owned()))
     } else {
-        let text = if sees_managers { "No problems found" } else { "No problems found in this project" };
+        let text = if sees_everything { "No problems found" } else { "No problems found in this project" };
         (problems == 0).then(|| (Tone::Good, text.to_owned()))
     }
 }
@@ -94,7 +113,7 @@ fn problem(cx: &Context, problem: &WorkloadProblem) -> Block {
     let mut buttons = Vec::from_iter(parts::logs_button(cx, name).filter(|_| problem.kind == Problem::Failing));
     buttons.extend(parts::buttons(cx, name, &actions));
     buttons.push(parts::page_button(cx, "Details", if problem.is_job { "/job" } else { "/container" }, name));
-    Block::Notice(Notice { buttons, ..parts::explanation(status::problem_tone(problem.kind), &problem.why) })
+    Block::Notice(cx.localised(name, Notice { buttons, ..parts::explanation(status::problem_tone(problem.kind), &problem.why) }))
 }
 
 #[cfg(test)]

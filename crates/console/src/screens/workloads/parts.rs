@@ -19,12 +19,17 @@ pub fn shorten(line: &str) -> String {
     line.char_indices().nth(MAX_LINE_LENGTH).map_or_else(|| line.to_owned(), |(end, _)| format!("{}…", &line[..end]))
 }
 
+/// Returns a line of a log for a notice, without its colour sequences.
+pub fn log_line(line: &str) -> String {
+    shorten(&web::styled(line).into_iter().map(|part| part.1).collect::<String>())
+}
+
 pub fn ago(cx: &Context, at: api::Timestamp) -> String {
     format!("{} ago", cx.age(at))
 }
 
 pub fn link(cx: &Context, path: &str, name: &str) -> Text {
-    Text::link(name, cx.href(path, &[("name", name)]))
+    Text::link(if path == "/server" { name.to_owned() } else { cx.shown(name) }, cx.href(path, &[("name", name)]))
 }
 
 pub fn optional_link(cx: &Context, path: &str, name: Option<&api::Name>) -> Text {
@@ -63,7 +68,7 @@ pub fn notice(tone: Tone, title: &str, lines: &[String]) -> Notice {
 
 /// Turns an explanation into a notice. Its code block has the log lines, or else the suggested fix.
 pub fn explanation(tone: Tone, why: &Explanation) -> Notice {
-    let mut log = Vec::from_iter(why.last_lines.iter().map(|line| shorten(line)));
+    let mut log = Vec::from_iter(why.last_lines.iter().map(|line| log_line(line)));
     log.dedup();
     let mut notice = notice(tone, &why.answer, why.own_facts());
     if log.is_empty() {
@@ -124,7 +129,7 @@ pub async fn instances(cx: &Context, path: &str) -> Result<Table> {
         vec![
             link(cx, "/container", &view.name),
             status::instance(view.diagnosed()),
-            Text::code(&view.image),
+            Text::code(api::project::local_name(&view.image)),
             optional_link(cx, "/server", view.server.as_ref()),
             Text::optional(view.address),
             Text::plain(view.restarts),

@@ -1,7 +1,7 @@
 //! A job's revisions, and the differences between them.
 
-use super::{job_actions, parts};
-use crate::context::Context;
+use super::parts;
+use crate::{action::Action, context::Context, difference::masked};
 use api::{spec::PodTemplate, view::JobView};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,7 +16,7 @@ pub fn active_template(job: &JobView) -> &PodTemplate {
 }
 
 /// Lists the revisions, and shows what the selected or the newest one changed.
-pub fn blocks(cx: &Context, job: &JobView) -> Vec<Block> {
+pub fn blocks(cx: &Context, job: &JobView, rollback: &Action) -> Vec<Block> {
     let (spec, active) = (&job.spec, job.active_revision());
     let mut all: Vec<_> =
         spec.history.iter().map(|past| (past.revision, &past.template, past.settings.clone(), past.failed)).collect();
@@ -33,7 +33,7 @@ pub fn blocks(cx: &Context, job: &JobView) -> Vec<Block> {
             (_, true) => (Text::status(Tone::Good, "current"), None),
             _ => (
                 Text::status(Tone::Neutral, "replaced"),
-                job_actions::ROLLBACK.button(cx, &[("name", spec.name.as_str()), ("revision", &number)]),
+                rollback.button(cx, &[("name", spec.name.as_str()), ("revision", &number)]),
             ),
         };
         let since = at.checked_sub(1).map(|before| spec.history[before].until).or((*revision == 1).then_some(spec.created));
@@ -64,14 +64,29 @@ pub fn blocks(cx: &Context, job: &JobView) -> Vec<Block> {
     blocks
 }
 
+/// Returns what a rollback changes. Without a number, it returns to the last revision that did not fail.
+pub fn rollback_difference(job: &JobView, number: Option<u32>) -> Option<Vec<String>> {
+    let active = job.active_revision();
+    let past = job
+        .spec
+        .history
+        .iter()
+        .rfind(|past| number.map_or(!past.failed && past.revision != active, |own| own == past.revision))?;
+    let mut lines = difference(&json!(active_template(job)), &json!(past.template));
+    let current = json!(job.spec.definition_in_force(active).settings());
+    lines.extend(past.settings.iter().flat_map(|settings| difference(&current, &json!(settings))));
+    Some(lines.iter().take(MAX_LINES).map(|line| line.replacen(' ', "     ", 1)).collect())
+}
+
 fn difference(old: &Value, new: &Value) -> Vec<String> {
     let (mut before, mut after, mut lines) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
     flatten("", old, &mut before);
     flatten("", new, &mut after);
     for key in BTreeSet::from_iter(before.keys().chain(after.keys())) {
         if before.get(key) != after.get(key) {
-            lines.extend(before.get(key).map(|value| parts::shorten(&format!("- {key}: {value}"))));
-            lines.extend(after.get(key).map(|value| parts::shorten(&format!("+ {key}: {value}"))));
+            let variable = key.split_once(".env.").unwrap_or_default().1;
+            lines.extend(before.get(key).map(|value| parts::shorten(&format!("- {key}: {}", masked(variable, value)))));
+            lines.extend(after.get(key).map(|value| parts::shorten(&format!("+ {key}: {}", masked(variable, value)))));
         }
     }
     lines

@@ -6,10 +6,11 @@ use super::{
 };
 use crate::action::{Action, Change, Prompt};
 use crate::context::{Context, search_field, segment};
-use crate::screens::status;
+use crate::screens::{charts, status};
 use api::{
     Cpu, Result,
     cluster::server::Liveness,
+    object::ObjectKind,
     view::{
         ServerView,
         overview::{Overview, ServerOverview},
@@ -39,7 +40,7 @@ pub static ADD: Action = Action {
                 Field::new("worker", "Join as a worker", Input::Check).help("Root on a worker cannot administer the cluster."),
             ],
             back: cx.href("/servers", &[]),
-            confirmation: None,
+            ..Prompt::default()
         }))
     },
     plan: |cx| {
@@ -131,7 +132,7 @@ pub fn tile(cx: &Context, one: &ServerOverview) -> Tile {
     let marks = one.listed.iter().map(|instance| {
         let href = cx.href("/container", &[("name", &instance.name)]);
         let diagnosis = instance.diagnosis.unwrap_or(instance.state.into());
-        (status::instance_tone(diagnosis), Link::new(format!("{}: {}", instance.name, diagnosis.state), href))
+        (status::instance_tone(diagnosis), Link::new(format!("{}: {}", cx.shown(&instance.name), diagnosis.state), href))
     });
     Tile {
         title: Link::new(name, cx.href("/server", &[("name", name)])),
@@ -158,6 +159,7 @@ pub fn table(cx: &Context, servers: &[ServerOverview]) -> Table {
 }
 
 pub async fn list(cx: &Context) -> Result<Page> {
+    let cx = &cx.widened().await?;
     let overview: Overview = cx.get(&format!("/v1/overview?brief=true&{}", parts::offset_query(cx))).await?;
     let mut page = Page { buttons: Vec::from_iter(ADD.button(cx, &[])), filters: vec![search_field(cx)], ..Page::new("Servers") };
     page.status = cx.value("q").is_empty().then(|| cluster_status(&overview));
@@ -169,14 +171,16 @@ pub async fn list(cx: &Context) -> Result<Page> {
 pub async fn show(cx: &Context) -> Result<Page> {
     let server: ServerView = cx.get(&forms::subject_path(cx, "server")?).await?;
     let (spec, name) = (&server.spec, server.spec.name.as_str());
-    let instances = parts::instances(cx, &format!("/v1/containers?server={}", segment(name))).await?;
+    let wide = cx.widened().await?;
+    let instances = parts::instances(&wide, &format!("/v1/containers?server={}", segment(name))).await?;
     let mut page =
         Page { parents: vec![Link::new("Servers", cx.href("/servers", &[]))], status: Some(status(&server)), ..Page::new(name) };
     page.buttons = parts::buttons(
         cx,
         name,
-        &[if spec.draining { &UNDRAIN } else { &DRAIN }, if spec.cordoned { &UNCORDON } else { &CORDON }],
+        &[if spec.cordoned { &UNCORDON } else { &CORDON }, if spec.draining { &UNDRAIN } else { &DRAIN }],
     );
+    page.emphasise(&[if spec.draining || server.problems.is_empty() { UNDRAIN.label } else { DRAIN.label }]);
     page.add("Problems", Vec::from_iter(problem(cx, &server)));
     let [cpu, memory] = meters(&server).map(Text::Meter);
     let facts = vec![
@@ -193,7 +197,13 @@ pub async fn show(cx: &Context) -> Result<Page> {
         ("Labels", parts::labels(&spec.labels)),
     ];
     page.add("Details", vec![Block::Facts(parts::labelled(facts))]);
-    page.add("Instances", parts::table_or(cx, instances, "No instance of this project is on this server.", None));
+    let empty = if wide.covers_all_projects() {
+        "No instance is on this server."
+    } else {
+        "No instance of this project is on this server."
+    };
+    page.add("Instances", parts::table_or(cx, instances, empty, None));
+    page.add("Usage", charts::history(cx, &[(ObjectKind::Server, name)]).await);
     Ok(page)
 }
 

@@ -1,23 +1,22 @@
-//! The usage table, and the charts of CPU and memory.
+//! The usage table, and the charts of one instance of a job. The history has only the sum of a job's instances.
 
 use super::parts;
 use crate::context::{Context, segment};
+use crate::screens::charts::chart_with_limit;
 use api::{
-    Result,
+    Result, Span, Timestamp,
+    history::{Metric, Series, UsageHistory},
     report::Sample,
     view::{ContainerView, StatsView, overview::UsageRanking},
 };
-use std::{collections::BTreeMap, time::Duration};
-use web::{Block, Chart, Link, Table, Text};
+use std::time::Duration;
+use web::{Block, Link, Table, Text};
 
-/// The most instances whose samples a page fetches, because each may need a call to an agent.
-const MAX_CHARTED: usize = 5;
-/// The period of a chart, and the agents' sampling interval, in milliseconds.
+/// The period of a chart, and its step, in milliseconds. A step has two of the agents' samples, so that a late one leaves no gap.
 const PERIOD: u64 = 30 * 60_000;
-const INTERVAL: u64 = 15_000;
+const INTERVAL: u64 = 30_000;
 /// How long a page waits for samples, so that a silent server does not delay the rest.
 const TIMEOUT: Duration = Duration::from_millis(750);
-const MIB: f64 = 1_048_576.0;
 
 pub async fn table(cx: &Context, by: &str) -> Result<Table> {
     let ranking: UsageRanking = cx.get(&format!("/v1/stats:ranking?by={}&{}", segment(by), parts::offset_query(cx))).await?;
@@ -40,47 +39,37 @@ pub async fn table(cx: &Context, by: &str) -> Result<Table> {
     Ok(parts::with_pages(cx, table, ranking.total))
 }
 
-/// Draws the mean usage of the first running instances of one job or container.
-pub async fn charts(cx: &Context, instances: &[ContainerView]) -> Vec<Block> {
-    let running: Vec<_> = instances.iter().filter(|one| one.pid.is_some() && !one.is_server_lost()).take(MAX_CHARTED).collect();
-    let Some(first) = running.first() else { return Vec::new() };
-    let names: Vec<_> = running.iter().map(|one| one.name.as_str()).collect();
-    let owner = first.job.as_ref().map_or(first.name.as_str(), api::Name::as_str);
-    let path =
-        format!("/v1/stats?of={}&names={}&since={}", segment(owner), segment(&names.join(",")), cx.now.0.saturating_sub(PERIOD));
+/// Draws the recent usage of an instance of a job.
+pub async fn charts(cx: &Context, instance: &ContainerView) -> Vec<Block> {
+    let Some(job) = instance.job.as_ref().filter(|_| instance.pid.is_some() && !instance.is_server_lost()) else {
+        return Vec::new();
+    };
+    let start = Timestamp(cx.now.0.next_multiple_of(INTERVAL).saturating_sub(PERIOD));
+    let path = format!("/v1/stats?of={job}&names={}&since={}", segment(&instance.name), start.0);
     let Ok(Ok(stats)) = tokio::time::timeout(TIMEOUT, cx.get::<Vec<StatsView>>(&path)).await else {
         return vec![Block::Paragraph("The usage is not available at the moment.".to_owned())];
     };
     let samples: Vec<_> = stats.into_iter().flat_map(|one| one.samples).collect();
-    let chart = |title: &str, unit: &str, points, limit| Chart { title: title.to_owned(), unit: unit.to_owned(), points, limit };
-    let mut blocks = vec![Block::Charts(vec![
-        chart(
-            "CPU",
-            "%",
-            means(&samples, |one| f64::from(one.cpu_milli) / 10.0),
-            first.limits.cpu.map(|cpu| f64::from(cpu.0) / 10.0),
-        ),
-        chart(
-            "Memory",
-            "MiB",
-            means(&samples, |one| one.memory.0 as f64 / MIB),
-            first.limits.memory.map(|size| size.0 as f64 / MIB),
-        ),
-    ])];
-    blocks
-        .extend(first.job.is_some().then(|| Block::Paragraph(format!("Usage per instance, measured on {}.", names.join(", ")))));
-    blocks
+    let period = UsageHistory { start, step: Span(INTERVAL), series: Vec::new(), deployments: Vec::new(), warnings: Vec::new() };
+    let cpu = series(Metric::Cpu, &samples, start, |one| f64::from(one.cpu_milli) / 1000.0);
+    let memory = series(Metric::Memory, &samples, start, |one| one.memory.0 as f64);
+    vec![
+        Block::Charts(vec![
+            chart_with_limit(&period, &cpu, instance.limits.cpu.map(|cpu| f64::from(cpu.0) / 1000.0)),
+            chart_with_limit(&period, &memory, instance.limits.memory.map(|size| size.0 as f64)),
+        ]),
+        Block::Paragraph("The job's page has the last 30 days of all its instances together.".to_owned()),
+    ]
 }
 
-/// Returns the mean of the samples in each interval.
-fn means(samples: &[Sample], value: fn(&Sample) -> f64) -> Vec<(u64, f64)> {
-    let mut sums = BTreeMap::<u64, (f64, f64)>::new();
-    for sample in samples {
-        let (sum, count) = sums.entry(sample.at.0 / INTERVAL * INTERVAL).or_default();
-        *sum += value(sample);
-        *count += 1.0;
-    }
-    sums.into_iter().map(|(at, (sum, count))| (at, sum / count)).collect()
+fn series(metric: Metric, samples: &[Sample], start: Timestamp, value: fn(&Sample) -> f64) -> Series {
+    let step = |index: u64| {
+        let own = samples.iter().filter(|one| one.at >= start && one.at.since(start).0 / INTERVAL == index).map(value);
+        let peak = own.clone().reduce(f64::max);
+        (peak.map(|_| own.clone().sum::<f64>() / own.count() as f64), peak)
+    };
+    let (mean, peak) = (0..PERIOD / INTERVAL).map(step).unzip();
+    Series { metric, mean, peak }
 }
 
 #[cfg(test)]
@@ -89,11 +78,12 @@ mod tests {
 
     #[test]
     fn samples_of_one_interval_are_averaged() {
-        let samples = [(31_000, 7), (15_001, 10), (19_000, 30)].map(|(at, cpu_milli)| Sample {
-            at: api::Timestamp(at),
+        let samples = [(61_000, 7), (15_001, 10), (19_000, 30)].map(|(at, cpu_milli)| Sample {
+            at: Timestamp(at),
             cpu_milli,
             memory: api::Bytes(0),
         });
-        assert_eq!(means(&samples, |one| one.cpu_milli.into()), [(15_000, 20.0), (30_000, 7.0)]);
+        let series = series(Metric::Cpu, &samples, Timestamp(0), |one| one.cpu_milli.into());
+        assert_eq!((&series.mean[..3], series.peak[0]), (&[Some(20.0), None, Some(7.0)][..], Some(30.0)));
     }
 }

@@ -6,7 +6,7 @@ use crate::http::{
     query::StrictDryRun,
     scoped::Named,
 };
-use api::{Error, Name, stack::git::GitSettings, view::ChangeSummary};
+use api::{Error, Name, view::ChangeSummary};
 use autopilot::{Design, DesignRequest};
 use axum::{
     Router,
@@ -17,7 +17,7 @@ use axum::{
     routing,
 };
 use futures_util::TryStreamExt as _;
-use service::applications::{ADVERTISEMENT_HEADER, Applications};
+use service::applications::{ADVERTISEMENT_HEADER, Applications, GitRequest};
 use tokio_util::io::StreamReader;
 use wire::server::{ApiError, Body, Json, Opaque};
 
@@ -33,7 +33,7 @@ pub const OPERATIONS: &[Operation] = &[
         .json_response::<Design>(),
     put(GIT, "set_git_settings", "Choose the branches and the repository from which an application is deployed")
         .query::<StrictDryRun>()
-        .request_body::<GitSettings>()
+        .request_body::<GitRequest>()
         .json_response::<ChangeSummary>(),
     get(PUSH, "advertise_refs", "List an application's refs, in git's smart HTTP protocol")
         .query::<ServiceQuery>()
@@ -69,9 +69,9 @@ async fn configure(
     Acting { subject, actor }: Acting<Applications>,
     Named(name): Named<Name>,
     Query(query): Query<StrictDryRun>,
-    Body(settings): Body<GitSettings>,
+    Body(request): Body<GitRequest>,
 ) -> JsonResult<ChangeSummary> {
-    Ok(Json(subject.configure(&actor, &name, settings, query.dry_run).await?))
+    Ok(Json(subject.configure(&actor, &name, request, query.dry_run).await?))
 }
 
 fn git_response(content_type: &'static str, body: HttpBody) -> Response {

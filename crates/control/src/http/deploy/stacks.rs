@@ -9,8 +9,8 @@ use crate::http::{
 use api::{
     Name,
     stack::{
-        DiffQuery, EXPORT_PATH, ObjectChange, PATH, StackDeleteQuery, StackObject, StackPlan, StackPowerRequest,
-        StackPowerResult, StackRequest, StackView, UndoRequest,
+        DiffQuery, EXPORT_PATH, ObjectChange, PATH, SourceQuery, StackDeleteQuery, StackObject, StackPlan, StackPowerRequest,
+        StackPowerResult, StackRequest, StackSource, StackView, UndoRequest,
         directories::{DirectoriesQuery, DirectoriesView, DirectoryList},
         names::{StackNames, StackNamesView},
     },
@@ -27,6 +27,7 @@ const POWER: &str = "/v1/stacks/{name}/power";
 const DIFF: &str = "/v1/stacks/{name}/diff";
 const DIRECTORIES: &str = "/v1/stacks/{name}/directories";
 const NAMES: &str = "/v1/stacks/{name}/names";
+const SOURCE: &str = "/v1/stacks/{name}/source";
 const EXPORT: &str = "/v1/stacks/{name}/export";
 
 /// The OpenAPI operations of these routes.
@@ -63,6 +64,9 @@ pub const OPERATIONS: &[Operation] = &[
     post(NAMES, "reserve_stack_names", "Reserve names for the objects of a stack")
         .request_body::<StackNames>()
         .json_response::<ChangeSummary>(),
+    get(SOURCE, "show_stack_source", "Show the files from which a revision was made")
+        .query::<SourceQuery>()
+        .json_response::<StackSource>(),
     get(EXPORT, "export_stack", "Export the objects of a stack").query::<StackExportQuery>().json_response::<Vec<StackObject>>(),
 ];
 
@@ -80,6 +84,7 @@ pub fn routes() -> Router<ApiState> {
         .route(DIFF, routing::get(diff))
         .route(DIRECTORIES, routing::get(directories).post(record_directories))
         .route(NAMES, routing::get(names).post(reserve_names))
+        .route(SOURCE, routing::get(source))
         .route(EXPORT, routing::get(export))
 }
 
@@ -136,6 +141,14 @@ async fn diff(
     Query(query): Query<DiffQuery>,
 ) -> JsonResult<Vec<ObjectChange>> {
     Ok(Json(subject.diff(&actor, &name, query).await?))
+}
+
+async fn source(
+    Acting { subject, actor }: Acting<Stacks>,
+    Named(name): Named<Name>,
+    Query(query): Query<SourceQuery>,
+) -> JsonResult<StackSource> {
+    Ok(Json(subject.source(&actor, &name, query).await?))
 }
 
 async fn directories(

@@ -180,3 +180,21 @@ fn the_overview_shows_expiring_certificates_and_broken_databases() {
 fn a_form_follows_a_real_build() {
     run(&with_apps(1, &["haproxy"]), "build");
 }
+
+#[test]
+#[ignore = "long: builds an application, and waits for its history"]
+fn a_deployer_runs_an_application_from_git_without_a_terminal() {
+    run(&with_apps(1, &["nginx"]), "application");
+}
+
+#[test]
+#[ignore = "long: tries many situations"]
+fn variables_and_files_are_edited_without_loss() {
+    run(&Lab::with_tiny(1), "editing");
+}
+
+#[test]
+#[ignore = "long: waits for an alert"]
+fn an_administrator_sees_and_manages_all_projects() {
+    run(&Lab::with_tiny(1), "administration");
+}

@@ -66,7 +66,17 @@ async fn only_the_value_false_lets_a_change_through() {
 
 #[test]
 fn every_action_of_the_console_has_a_dry_run_or_a_description() {
-    let described = ["POST /v1/join", "POST /v1/dbs/x/passwords", "POST /v1/stacks/x/confirm", "GET /v1/apps/x"];
+    let described = [
+        "POST /v1/join",
+        "POST /v1/dbs/x/passwords",
+        "POST /v1/stacks/x/confirm",
+        "GET /v1/apps/x",
+        "POST /v1/tokens",
+        "POST /v1/alerts/silences",
+        "DELETE /v1/alerts/silences/x",
+        "PATCH /v1/alerts/settings",
+        "POST /v1/channels/x/test",
+    ];
     for route in console::action_routes() {
         let (method, path) = route.split_once(' ').unwrap();
         assert_ne!(find(method, path).expect(route).accepts_dry_run(), described.contains(&route), "{route}");

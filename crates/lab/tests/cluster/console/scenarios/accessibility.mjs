@@ -42,7 +42,7 @@ await addExamples();
 await scenario(async (tab) => {
   const fits = () => until("no horizontal scrolling", async () => (await tab.all("html", "scrollWidth"))[0] <= PHONE.width, 3);
   await tab.signIn();
-  await checkEach([...(await tab.crawl()), "/sign-in"], async (path) => {
+  await checkEach([...(await tab.crawl()), "/stack?name=blog", "/stack?name=shop", "/do/stack-apply?name=shop&edit=true", "/sign-in"], async (path) => {
     await tab.page.setViewport(DESKTOP);
     await tab.open(path);
     await audit(tab);

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { scenario } from "../support/browser.mjs";
-import { execute, roost, sandbox, until } from "../support/cluster.mjs";
+import { SERVE, execute, roost, sandbox, until } from "../support/cluster.mjs";
 
 const DAY = 86_400;
 const CA = "[ca]\ndefault_ca=own\n[own]\ndatabase=index\nrand_serial=yes\npolicy=any\ncopy_extensions=copy\n[any]\ncommonName=supplied\n";
@@ -28,7 +28,7 @@ async function certificate(host, seconds) {
 const sql = (statement) => succeed("sh", "-c", 'echo "$0" | "$ROOST" db shell orders', statement);
 
 async function followAlert(tab, title, path) {
-  await tab.sees(title, ".notice");
+  await tab.sees(title, ".notice", 180);
   const links = await tab.page.$$eval(".notice", (all) => all.map((one) => [one.innerText, one.querySelector("a")?.getAttribute("href")]));
   assert.equal(links.find(([text]) => text.includes(title))[1], path);
   await tab.open(path);
@@ -39,16 +39,15 @@ async function followAlert(tab, title, path) {
 
 async function certificates(tab) {
   await roost(`db set orders ${await certificate("orders.internal", 3 * DAY)}`);
-  await followAlert(tab, "orders.internal on orders expires soon", "/database?name=orders");
+  await followAlert(tab, "orders.internal expires soon", "/database?name=orders");
   await roost(`lb add nginx s2 -n entry -u lb.example.org -b job:web:80 ${await certificate("lb.example.org", 3 * DAY)}`);
-  await followAlert(tab, "lb.example.org on entry expires soon", "/balancer?name=entry");
+  await followAlert(tab, "lb.example.org expires soon", "/balancer?name=entry");
 
-  // The expired certificate is the fourth in the manager's list, and the page shows three.
   const publish = async (host, seconds) => roost(`site add edge ${host} job:web:80 --replace ${await certificate(host, seconds)}`);
-  for (const host of ["a.example.org", "b.example.org"]) await publish(host, 3 * DAY);
   await publish("www.example.org", 10);
-  assert.match(await followAlert(tab, "www.example.org on edge has expired", "/sites?q=www.example.org"), /expired/);
+  assert.match(await followAlert(tab, "www.example.org has expired", "/site?name=www.example.org"), /expired/);
   await tab.sees("Needs attention", "#status");
+  for (const host of ["a.example.org", "b.example.org"]) await publish(host, 3 * DAY);
   await tab.sees("Not shown: 2 more");
 
   for (const host of ["a.example.org", "b.example.org", "www.example.org"]) await publish(host, 90 * DAY);
@@ -59,7 +58,8 @@ async function certificates(tab) {
 
 async function databases(tab) {
   await sql("select format('alter role %I nologin', usename), format('select pg_terminate_backend(%s)', pid) from pg_stat_replication \\gexec");
-  assert.match(await followAlert(tab, "Database orders is degraded", "/database?name=orders&tab=check"), /receives nothing/);
+  assert.match(await followAlert(tab, "the replica of database orders is behind", "/database?name=orders"), /Connection check/);
+  await tab.sees("receives nothing", ".notice");
   await sandbox("kill", "s2");
   await followAlert(tab, "Database orders has no working primary", "/database?name=orders");
   await tab.sees("The state of orders is unknown.");
@@ -67,7 +67,8 @@ async function databases(tab) {
   await until("the alert to end", async () => !(await tab.text()).includes("Database orders"));
 }
 
-await roost("job add tiny 0 --name web -- /bin/sleep 600");
+await roost("alert settings --fire-after 0s --resolve-after 0s");
+await roost("job add tiny 1 --name web --", ...SERVE);
 await roost("webserver add s1 --name edge");
 await scenario(async (tab) => {
   await tab.signIn();

@@ -6,8 +6,9 @@ import { scenario } from "../support/browser.mjs";
 import { SERVE, checkEach, execute, json, roost, until } from "../support/cluster.mjs";
 import { PASSPHRASE, addExamples, compose } from "../support/examples.mjs";
 
-const FILE = compose("echo version 3");
-/** The fields of each form. A test in the crate `console` fails unless each action starts a line here or in `SECRETS`. */
+const FILE = compose("echo version 3"), CONTENT = "new content", HOOK = "http://127.0.0.1:9/other";
+const ADMIN = await roost("token create --role admin");
+/** The fields of each form. A test in the crate `console` fails unless each action starts a line here or in the next two lists. */
 const CASES = {
   "job-restart?name=web": {},
   "job-stop?name=web": {},
@@ -69,14 +70,41 @@ const CASES = {
   "stack-confirm?name=trial": {},
   "app-delete?name=manual": {},
   "operation-cancel?id=ROLLOUT": {},
+  "job-variables?name=web": { env: "THEME=dark" },
+  "application-variables?name=blog": { env: "THEME=dark" },
+  "application-settings?name=blog": { max: 4 },
+  "secret-add": { name: "new", content: CONTENT },
+  "secret-set?name=mail-password": { content: CONTENT },
+  "secret-rollback?name=mail-password&version=1": {},
+  "secret-delete?name=mail-password": {},
+  "config-add": { name: "new", content: CONTENT },
+  "config-set?name=motd": { content: CONTENT },
+  "config-rollback?name=motd&version=1": {},
+  "config-delete?name=motd": {},
+  "project-add": { name: "new", memory: "1G" },
+  "project-set?name=other": { instances: 5 },
+  "project-delete?name=other": {},
+  "token-add": { user: "alice", credential: ADMIN },
+  "token-revoke?id=TOKEN": { credential: ADMIN },
+  "channel-add?type=slack": { name: "new", url: HOOK },
+  "channel-delete?name=ops": {},
   // This is last, because the drain before it moves instances.
   "server-undrain?name=s2": {},
 };
-/** These commands show passwords and have no dry run, so they are run after their form. Each has its expected success. */
-const SECRETS = {
+/** These commands have no dry run, so they are run after their form. Each has its expected success. */
+const WITHOUT_DRY_RUN = {
   "app-passwords?name=manual": true,
   "database-password?name=orders&user=shop": false,
+  "silence-add?object=web": true,
+  "silence-delete?id=SILENCE": false,
+  "thresholds-set": true,
+  "channel-test?name=ops": false,
 };
+/** This form stands for two commands, of which the first needs a checkout. */
+const IN_CHECKOUT = {
+  "application-add": { name: "new", follow: "http://127.0.0.1:9/new.git", port: 80, env: "THEME=dark" },
+};
+
 /** For an action that would otherwise change nothing, the commands to run before and after it. */
 const STATES = Object.fromEntries([
   ["container-unfreeze?name=wiki", ["freeze wiki", "unfreeze wiki"]],
@@ -108,7 +136,7 @@ async function recorded(work, withReads = false) {
 }
 
 /** Runs a shown command as a shell reads it, with further flags. */
-const runWith = (command, flags) => execute("sh", ["-c", command.replace(/^roost/, '"$ROOST"').replace(/ -- |$/, ` ${flags}$&`)]);
+const runWith = (command, flags) => execute("sh", ["-c", command.replace(/^roost/, `echo ${HOOK} | THEME=dark "$ROOST"`).replace(/ -- |$/, ` ${flags}$&`)]);
 const lines = (text) => text.split("\n").map((line) => line.replace(/\s+/g, " ").trim()).filter(Boolean);
 
 /** Rewrites the plan that a command prints as the diff that the console shows. The last line only counts the others. */
@@ -133,25 +161,32 @@ async function compare(tab) {
   assert.doesNotMatch(output, /^error:/m, context);
   assert.equal(code, 2, context);
   assert.deepEqual(formRoutes, commandRoutes, context);
-  const diff = lines(await tab.text("#result .diff")), shown = lines(await tab.text("#result p"));
-  if (diff.length) return assert.deepEqual(diff, asDiff(stdout), context);
+  const diff = await tab.text("#result .diff");
+  assert(diff, `the preview shows no difference\n${context}`);
+  // Autopilot explains its choices before its plan.
+  const plan = stdout.replace(/^source {6}[^]*?^(?=change )/m, "");
+  if (/^roost (apply|autopilot|stack (undo|delete))/.test(command)) return assert.deepEqual(lines(diff), asDiff(plan), context);
+  // The steps are followed by the changed values, which are indented.
+  const shown = lines([...diff.match(/(?<=^[-+~] )\S.*/gm), await tab.text("#result p")].join("\n"));
   // Commands print warnings on standard error, where they also give advice.
   const printed = lines(stdout), isWarning = (line) => !printed.includes(line) && lines(output).includes(line);
   assert(printed.length, context);
   assert.deepEqual(shown.filter((line) => !isWarning(line)).map(comparable), printed.map(comparable), context);
 }
 
-async function compareSecret(tab, action) {
-  await tab.open(`/do/${action}`);
+async function compareRun(tab, action) {
+  await tab.open(`/do/${action.replace("SILENCE", silence)}`);
+  if (action === "thresholds-set") await tab.fill({ "disk-percent": 95 });
   const before = await changes();
   await tab.preview();
   assert.deepEqual(await changes(), before);
-  const [, formRoutes] = await recorded(() => tab.page.click("[value=run]").then(() => tab.sees("Done", "#result")), true);
-  const [{ code, output }, commandRoutes] = await recorded(async () => runWith(await tab.text("#command"), ""), true);
+  const command = await tab.text("#command"), isDone = async () => !tab.page.url().includes("/do/") || /Done|not delivered/.test(await tab.text("#result"));
+  const [, formRoutes] = await recorded(() => tab.page.click("[value=run]").then(() => until("the result", isDone)), true);
+  const [{ code, output }, commandRoutes] = await recorded(() => runWith(command, ""), true);
   assert(formRoutes.size);
   assert.deepEqual(formRoutes, commandRoutes);
-  // A database's password is shown only once.
-  assert.equal(code === 0, SECRETS[action], output);
+  // A database's password is shown only once, a silence ends only once, and nothing listens at the channel's URL.
+  assert.equal(code === 0, WITHOUT_DRY_RUN[action], output);
 }
 
 async function compareCreation(tab, action) {
@@ -189,7 +224,10 @@ for (const line of [
   "rm --force manual",
   "db add postgresql s1 app app --name standby --replica s3",
   "db stop standby",
+  "project add other",
 ]) await roost(line);
+writeFileSync("content.txt", CONTENT);
+const [{ id: silence }] = await json("alert silences"), token = (await json("token list")).find(({ api }) => api).id;
 const rollout = (await json("operation list")).find(({ target, state }) => target.name === "slow" && state === "running").id;
 await scenario(async (tab) => {
   await tab.signIn();
@@ -198,15 +236,26 @@ await scenario(async (tab) => {
     if (prepare) await roost(prepare);
     try {
       const before = await changes();
-      await tab.open(`/do/${action.replace("ROLLOUT", rollout)}`);
+      await tab.open(`/do/${action.replace("ROLLOUT", rollout).replace("TOKEN", token)}`);
       await tab.fill(CASES[action]);
       await compare(tab).finally(async () => assert.deepEqual(await changes(), before));
     } finally {
       if (undo) await roost(undo);
     }
   });
-  await checkEach(Object.keys(SECRETS), (action) => compareSecret(tab, action));
+  await checkEach(Object.keys(WITHOUT_DRY_RUN), (action) => compareRun(tab, action));
   await checkEach(Object.keys(CREATIONS), (action) => compareCreation(tab, action));
-  await roost("project add other");
+  for (const [action, fields] of Object.entries(IN_CHECKOUT)) {
+    const before = await changes();
+    await tab.open(`/do/${action}`);
+    await tab.fill(fields);
+    const [, routes] = await recorded(() => tab.preview());
+    for (const command of (await tab.text("#command")).split(" &&\n")) {
+      const [{ code, output }, called] = await recorded(() => runWith(command.replace(" . ", " site "), "--dry-run"));
+      assert(code === 2 && !/^error:/m.test(output), output);
+      called.forEach((route) => routes.delete(route));
+    }
+    assert.deepEqual([routes.size, await changes()], [0, before]);
+  }
   await tab.open("/object?kind=network&name=default&project=other");
 });

@@ -81,7 +81,7 @@ await situations({
     await tab.open("/do/job-add");
     await tab.submit({ name: "values", image: "tiny", command: "sleep 9999", env: `A=${VALUE}\nB=2` });
     await tab.open("/do/stack-apply");
-    await tab.submit({ name: "values", file: stack("${V}"), variables: `V=${VALUE}` });
+    await tab.submit({ name: "values", file: stack("${V}"), variables: `V='${VALUE.replaceAll("'", "\\'")}'` });
     await tab.sees("succeeded", "#status");
     await tab.open("/do/stack-apply?name=values&edit=true");
     assert.match(await tab.preview(), /No object would change/);

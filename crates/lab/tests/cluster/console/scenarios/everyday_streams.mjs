@@ -5,7 +5,7 @@ import { roost, until } from "../support/cluster.mjs";
 import { situations } from "../support/situations.mjs";
 
 const run = (name, script = ":") => roost(`run -d --name ${name} --stop-timeout 0 tiny /bin/sh -c`, `${script}; exec sleep 9999`);
-const lines = (tab) => tab.page.$$eval("#log > *", (rows) => rows.map((row) => row.lastChild.textContent));
+const lines = (tab) => tab.page.$$eval("#log > *", (rows) => rows.map((row) => row.textContent.slice(row.firstChild.textContent.length)));
 
 await situations({
   async "a log continues after a restart, without repeats"(tab) {
@@ -41,10 +41,12 @@ await situations({
   },
 
   async "output that is meant for a terminal is readable"(tab) {
-    await run("colour", String.raw`echo -e 'dos\r\n\n10%\r100%\n\033[1;32mINFO\033[0m ready\nbad \xff\nend'`);
+    await run("colour", String.raw`echo -e 'dos\r\n\n10%\r100%\n\033[2J\033[1;32mINFO\033[0m \033[38;5;196mready\nbad \xff\nend'`);
     await tab.open("/logs?name=colour");
     await tab.sees("end", "#log");
-    await tab.sees("\\u{1b}[1;32mINFO", "#log");
+    await tab.sees("\\u{1b}[2JINFO ready", "#log");
+    const colours = await tab.page.$$eval("#log samp", (parts) => parts.map((part) => `${part.textContent} ${getComputedStyle(part).color}`));
+    assert.deepEqual(colours, ["INFO rgb(88, 208, 145)", "ready rgb(255, 138, 143)"]);
     await tab.page.click("#log-plain");
     assert.deepEqual(await lines(tab), ["dos", "", "10%\n100%", "INFO ready", "bad \ufffd", "end"]);
   },

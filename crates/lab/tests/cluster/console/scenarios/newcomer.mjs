@@ -34,6 +34,7 @@ await scenario(async (tab) => {
   await serves("one");
   await tab.follow("Jobs");
   await tab.follow((await tab.sees(/\S*front\S*/, 'tbody [href^="/job?"]'))[0]);
+  await tab.page.click("#more summary");
   await tab.sees("Publish");
   await tab.follow("Terminal");
   await tab.shell("echo $((6 * 7))x");
@@ -47,7 +48,7 @@ await scenario(async (tab) => {
   await tab.follow("Edit");
   await finish({ file: compose("echo wrong >/www/index.html") });
   await serves("wrong");
-  await tab.follow("Stacks", "shop", "Undo");
+  await tab.follow("Stacks", "shop", "Roll back");
   await finish();
   await serves("one");
 

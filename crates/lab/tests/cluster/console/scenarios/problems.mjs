@@ -7,6 +7,7 @@ import { newTab, scenario } from "../support/browser.mjs";
 import { addWeb, json, roost, sandbox, until } from "../support/cluster.mjs";
 
 await addWeb(1);
+await roost("alert settings --fire-after 0s");
 await roost("job add tiny 1 --name import --retries 0 -- /bin/echo done");
 await roost("user add vera");
 await roost("user grant vera viewer");
@@ -21,7 +22,7 @@ await scenario(async (tab) => {
   writeFileSync("passphrase.txt", "a passphrase for this test");
   await roost("run -d --name wiki --server s1 -v uploads:/srv tiny /bin/sleep 600");
   await roost("backup add container/wiki --before /bin/absent --detach --passphrase-file passphrase.txt --to", resolve("backups"));
-  await tab.sees(/Backup wiki: .*failed/);
+  await tab.sees(/backup wiki .*failed/);
   await tab.sees("Needs attention", "#status");
 
   const viewer = await newTab();
@@ -41,16 +42,16 @@ await scenario(async (tab) => {
     assert.match(await list.text("table"), /failing/, `the list hides the failure after ${second} s`);
     assert.doesNotMatch(await list.text("table"), /\b1 of 1\s+1\b/, "the list counts the instance as healthy");
     assert.doesNotMatch(await viewer.text(".notice"), /crasher has 1 of 1/);
-    assert.doesNotMatch(await tab.text(), /Terminal/, "the buttons move between crashes");
+    assert.doesNotMatch(String(await tab.all("main", "textContent")), /Terminal/, "the buttons move between crashes");
     await sleep(1000);
   }
   await viewer.sees(/the latest run of report failed[^]*no printer/);
-  await viewer.sees(/Backup wiki: .*failed/);
+  await viewer.sees(/backup wiki .*failed/);
   assert.doesNotMatch(await viewer.text(".notice"), /import|Not checked/);
   const records = (await roost("audit -o json")).split("\n").map((line) => JSON.parse(line).record);
   assert.deepEqual(records.filter(({ user }) => user === "vera").map(({ verb }) => verb), ["identify", "sign-in"]);
 
   await tab.open("/");
   await sandbox("kill", "s3");
-  await tab.sees("The manager on s3 is unreachable");
+  await tab.sees(/server s3 is lost[^]*The alert fired/);
 });

@@ -1,16 +1,14 @@
 // Saves a screenshot of every page in the directory ROOST_SCREENSHOTS: light, dark and on a phone, first of an empty cluster.
-import { mkdirSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import { DESKTOP, PHONE, scenario } from "../support/browser.mjs";
+import { scenario } from "../support/browser.mjs";
 import { roost } from "../support/cluster.mjs";
 import { addExamples } from "../support/examples.mjs";
 
 const directory = process.env.ROOST_SCREENSHOTS ?? "screenshots";
-const LAYOUTS = [["light", "light", DESKTOP], ["dark", "dark", DESKTOP], ["phone", "light", PHONE]];
 /** Pages that the crawl omits, or that it shows only for the failing job. */
 const EXAMPLES = [
   "/", "/job?name=web", "/container?name=web/1", "/logs?name=web", "/terminal?name=web/1", "/containers?usage=cpu",
-  "/objects?kind=network", "/audit?verify=true", "/do/job-rollback?name=web",
+  "/objects?kind=network", "/stack?name=blog", "/stack?name=shop", "/audit?verify=true", "/do/job-rollback?name=web",
 ];
 
 async function save(tab, path, prefix = "") {
@@ -18,14 +16,9 @@ async function save(tab, path, prefix = "") {
   const name = [...pathname.split("/"), searchParams.get("tab")].filter(Boolean).join("-") || "overview";
   if ((await tab.all("#connection")).length) await tab.live();
   if ((await tab.all("#log, #terminal")).length) await sleep(1500);
-  for (const [layout, theme, viewport] of LAYOUTS) {
-    await tab.theme(theme);
-    await tab.page.setViewport(viewport);
-    await tab.page.screenshot({ path: `${directory}/${prefix}${name}-${layout}.png`, fullPage: true });
-  }
+  await tab.screenshots(prefix + name, directory);
 }
 
-mkdirSync(directory, { recursive: true });
 await scenario(async (tab) => {
   await tab.open("/sign-in");
   await save(tab, "/sign-in");

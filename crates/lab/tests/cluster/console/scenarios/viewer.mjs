@@ -22,6 +22,7 @@ await scenario(async (tab) => {
 
   const reader = await newTab();
   await reader.signIn(await roost("ui --read-only"));
+  await reader.sees(/Healthy instances\s+2 of 2/);
   for (const one of [tab, reader]) {
     for (const action of ["job-scale", "job-stop", "job-delete"]) {
       const status = await one.status(`/do/${action}?name=web&project=shop`, { origin: one.origin }, "-d", "intent=run&count=0&confirmation=web");

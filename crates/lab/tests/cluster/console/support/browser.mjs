@@ -1,6 +1,7 @@
 // Drives Chromium. A scenario fails if a page logs an error, violates its content security policy or contacts another origin.
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { mkdirSync } from "node:fs";
 import { createRequire } from "node:module";
 import { execute, roost, start, until } from "./cluster.mjs";
 
@@ -45,6 +46,29 @@ class Tab {
     await this.sees("Overview", "h1");
   }
 
+  async signInWith(token) {
+    await this.open("/sign-in");
+    await this.page.type("#token", token);
+    await this.enter();
+  }
+
+  /** Returns the text of the page's emphasised button. */
+  mainAction() {
+    return this.text(".title > .buttons > :first-child");
+  }
+
+  /** Saves the page in each layout, if ROOST_SCREENSHOTS names a directory. */
+  async screenshots(name, directory = process.env.ROOST_SCREENSHOTS) {
+    if (!directory) return;
+    mkdirSync(directory, { recursive: true });
+    for (const [layout, theme, viewport] of [["phone", "light", PHONE], ["dark", "dark", DESKTOP], ["light", "light", DESKTOP]]) {
+      await this.theme(theme);
+      await this.page.setViewport(viewport);
+      await this.page.evaluate(() => scrollTo(0, 0));
+      await this.page.screenshot({ path: `${directory}/${name}-${layout}.png`, fullPage: true });
+    }
+  }
+
   /** Returns a property of every matching element. */
   all(selector, property = "innerText") {
     return this.page.evaluate((selector, key) => [...document.querySelectorAll(selector)].map((one) => one[key]), selector, property);
@@ -80,6 +104,7 @@ class Tab {
   /** Clicks the first link with each text in turn. */
   async follow(...texts) {
     for (const text of texts) {
+      if ((await this.all("#more:not([open]) a", "textContent")).includes(text)) await this.page.click("#more summary");
       await Promise.all([this.page.waitForNavigation(), this.page.locator(`::-p-xpath(//a[normalize-space()="${text}"])`).click()]);
     }
   }

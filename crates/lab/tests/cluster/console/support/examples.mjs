@@ -1,5 +1,5 @@
 // Fills a cluster of three servers with an example for each screen.
-import { writeFileSync } from "node:fs";
+import { mkdirSync, writeFileSync } from "node:fs";
 import { resolve } from "node:path";
 import { SERVE, addWeb, roost } from "./cluster.mjs";
 
@@ -21,6 +21,8 @@ volumes:
 
 export async function addExamples() {
   writeFileSync("passphrase.txt", PASSPHRASE);
+  mkdirSync("site", { recursive: true });
+  writeFileSync("site/Dockerfile", `FROM tiny\nSTOPSIGNAL SIGKILL\nCMD ${JSON.stringify(SERVE)}\n`);
   await addWeb(6);
   for (const version of [1, 2]) {
     writeFileSync("stack.yaml", compose(`echo version ${version}`));
@@ -42,6 +44,13 @@ export async function addExamples() {
     "user grant alice deployer",
     "webserver add s1 --name edge",
     "site add edge www.example.org job:web:80 --self-signed",
+    "autopilot site --name blog --port 80 --env THEME=plain --env API_TOKEN=example --backup-to none -y",
+    "secret add mail-password passphrase.txt",
+    "secret set mail-password stack.yaml",
+    "config add motd passphrase.txt",
+    "config set motd stack.yaml",
+    "channel add ops slack http://127.0.0.1:9/hook",
+    "alert silence s3 --for 2h --comment maintenance",
     "lb add haproxy s2 -n entry -b job:api:80",
     "db add postgresql s3 shop orders --name orders",
   ]) await roost(line);

@@ -377,13 +377,34 @@ fn a_job_can_start_after_the_database_that_allows_it() {
 }
 
 #[test]
+fn files_are_stored_encrypted_and_follow_their_revisions() {
+    with_tiny(1, |lab| {
+        let send = |value, text: &str| {
+            start(lab, json!({"objects": [secret(value)], "source": {"files": [{"name": "a", "text": text}]}}))
+        };
+        let text = || call::<Value>(lab, Method::GET, &format!("{SHOP}/source"), Value::Null).unwrap()["files"][0]["text"].take();
+        finish(lab, &send("b25l", "# first").unwrap()).unwrap();
+        assert!(send("b25l", "# reworded").unwrap().unchanged);
+        let stored: String = lab.cluster.store.get(&format!("{}shop/1-source", store_key::STACK_REVISIONS)).unwrap();
+        assert!(!stored.contains("reworded"));
+        assert_eq!(send("dHdv", &"#".repeat(300_000)).unwrap_err().kind, Kind::Usage);
+        apply(lab, &[secret("dHdv")]);
+        assert_eq!(text(), Value::Null);
+        finish(lab, &call(lab, Method::POST, &format!("{SHOP}/undo"), json!({})).unwrap()).unwrap();
+        assert_eq!(text(), "# reworded");
+        finish(lab, &call(lab, Method::DELETE, SHOP, Value::Null).unwrap()).unwrap();
+        assert!(lab.cluster.store.keys(store_key::STACK_REVISIONS).is_empty());
+    });
+}
+
+#[test]
 fn a_reader_sees_a_stack_but_not_its_content() {
     with_tiny(1, |lab| {
         apply(lab, &[secret("b25l"), job("web", json!({"V": "private"}))]);
         let reader = block_on(lab.cluster.client_with_token(json!({"role": "read"}))).unwrap();
         let view: StackView = block_on(reader.get(SHOP)).unwrap();
         assert_eq!(view.objects.iter().map(|one| (one.object.name.as_str(), one.ready)).collect::<Vec<_>>(), [("web", true)]);
-        for path in [format!("{SHOP}/diff"), format!("{SHOP}/export"), "/v1/stacks:export".to_owned()] {
+        for path in [format!("{SHOP}/diff"), format!("{SHOP}/source"), format!("{SHOP}/export"), "/v1/stacks:export".to_owned()] {
             assert_eq!(block_on(reader.get::<Value>(&path)).unwrap_err().kind, Kind::NotAllowed);
         }
         let stored: String = lab.cluster.store.get(&format!("{}shop/1", store_key::STACK_REVISIONS)).unwrap();
