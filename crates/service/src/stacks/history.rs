@@ -159,3 +159,40 @@ impl Stacks {
         self.cluster.keys().open(&sealed).map(Some)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use api::Timestamp;
+
+    fn stack(revision: u32, states: &[RevisionState]) -> Stack {
+        let one = |(number, state): (u32, &RevisionState)| {
+            let (actor, summary) = Default::default();
+            StackRevision {
+                number,
+                applied: Timestamp(0),
+                actor,
+                state: *state,
+                summary,
+                restores: None,
+                build: None,
+                error: None,
+            }
+        };
+        Stack { revision, history: (1..).zip(states).map(one).collect(), ..Stack::new("shop".parse().unwrap()) }
+    }
+
+    #[test]
+    fn an_undo_skips_failed_revisions() {
+        use RevisionState::{Applied, RolledBack};
+        assert_eq!(previous_revision(&stack(3, &[Applied, RolledBack, Applied, RolledBack])).unwrap(), 1);
+        assert_eq!(previous_revision(&stack(2, &[RolledBack, Applied])).unwrap_err().kind, api::Kind::NotFound);
+    }
+
+    #[test]
+    fn the_current_revision_outlasts_any_number_of_failed_ones() {
+        let mut stack = stack(1, &[RevisionState::RolledBack; MAX_REVISIONS + 2]);
+        assert_eq!(trim(&mut stack, 1), [2, 3]);
+        assert_eq!((stack.history.len(), stack.history[0].number), (MAX_REVISIONS, 1));
+    }
+}

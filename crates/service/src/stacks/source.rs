@@ -7,9 +7,13 @@ use super::{
 use admit::{Actor, Verb};
 use api::{
     Error, Name, Result,
+    resource::Kind,
     stack::{SourceQuery, StackRequest, StackSource},
 };
 use cluster::Transaction;
+
+/// The kinds with credentials that a deployer cannot reach through a container. A file or its variables may contain them.
+const RESTRICTED_KINDS: [Kind; 5] = [Kind::Backup, Kind::Channel, Kind::Fleet, Kind::Vip, Kind::Webhook];
 
 /// Refuses files that are too large to be kept.
 pub(super) fn check(request: &StackRequest) -> Result<()> {
@@ -21,12 +25,16 @@ pub(super) fn check(request: &StackRequest) -> Result<()> {
 }
 
 impl Stacks {
-    /// Returns the files of a revision. There are none if its request had none.
+    /// Returns the files of a revision. There are none if its request had none, or if they are only for administrators.
     pub async fn source(&self, actor: &Actor, name: &Name, query: SourceQuery) -> Result<StackSource> {
         actor.may(Verb::Secrets)?;
         let stack = history::find(&self.cluster.cached(), name)?;
         query.revision.iter().try_for_each(|number| history::find_revision(&stack, *number).map(drop))?;
-        Ok(self.read_source(name, query.revision.unwrap_or(stack.revision)).await?.unwrap_or_default())
+        let revision = query.revision.unwrap_or(stack.revision);
+        let Some(source) = self.read_source(name, revision).await? else { return Ok(StackSource::default()) };
+        let objects = self.read_content(name, Content::Revision(revision)).await?;
+        let is_restricted = objects.iter().any(|object| RESTRICTED_KINDS.iter().any(|kind| object.kind == (*kind).into()));
+        Ok(if is_restricted && actor.may(Verb::Administer).is_err() { StackSource::default() } else { source })
     }
 
     pub(super) async fn read_source(&self, name: &Name, revision: u32) -> Result<Option<StackSource>> {

@@ -92,6 +92,19 @@ fn what_affects_servers_needs_more_than_the_role_deployer() {
 }
 
 #[test]
+fn only_administrators_read_a_file_with_the_url_of_a_channel() {
+    with_projects(|lab| {
+        let file = lab.files().join("stack.yaml");
+        fs::write(&file, "stack: app\nchannels: {chat: {type: slack, url: 'http://127.0.0.1:9/hidden'}}\n").unwrap();
+        ok(lab, &format!("--project shop apply -y -f {}", file.display()));
+        let (root, route) = (lab.cluster.root.in_project(Some(&"shop".parse().unwrap())), "/v1/stacks/app/source");
+        assert!(block_on(root.get::<Value>(route)).unwrap().to_string().contains("/hidden"));
+        let (status, text) = super::workloads::Client::owner(lab, "shop").send("GET", route, &Value::Null);
+        assert!(status == 200 && !text.contains("/hidden"), "{text}");
+    });
+}
+
+#[test]
 fn a_stack_is_exported_and_undone_in_its_project() {
     with_projects(|lab| {
         apply(lab, "configs: {motd: {text: first}}").assert_code(0);
