@@ -203,6 +203,10 @@ byId("menu").addEventListener("click", () => {
 });
 byId("sign-out").addEventListener("click", () => fetch("/sign-out", { method: "POST" }).finally(() => location.assign("/")));
 
+// The navigation can be longer than the window. Unlike scrollIntoView, this leaves the start of the Tab order where it is.
+const currentLink = document.querySelector("#sidebar [aria-current=page]");
+if (currentLink) byId("sidebar").scrollTop = currentLink.getBoundingClientRect().bottom + 3 * currentLink.clientHeight - innerHeight;
+
 // A choice within a section, such as the period of its charts, keeps the page at that section.
 if (new URLSearchParams(location.search).has("period")) document.querySelector(".choices")?.closest("section")?.scrollIntoView();
 

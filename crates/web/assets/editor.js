@@ -3,15 +3,14 @@
 const result = /** @type {HTMLElement} */ (document.getElementById("result"));
 
 /**
- * Returns the messages about a file by line. They name it as `file:12:3` or `file, line 12`.
+ * Returns the numbers of the lines that the errors name in a file, as in `file:12:3` or `file, line 12`.
  * @param {string} file
  */
 function errorsIn(file) {
-  /** @type {Map<number, string>} */
-  const errors = new Map();
+  const errors = [];
   for (const { textContent } of result.querySelectorAll(".notice.bad :is(strong, p)")) {
     const line = /^(?::|, line )(\d+)/.exec(` ${textContent}`.split(` ${file}`)[1] ?? "")?.[1];
-    if (line) errors.set(Number(line), textContent ?? "");
+    if (line) errors.push(Number(line));
   }
   return errors;
 }
@@ -35,24 +34,24 @@ function enhance(editor) {
     for (let line = gutter.childElementCount + 1; line <= count; line++) gutter.appendChild(document.createElement("div")).append(String(line));
     align();
   };
-  /** @param {Map<number, string>} errors */
+  /** @param {number[]} errors */
   const mark = (errors) => {
     gutter.querySelectorAll(".bad").forEach((row) => row.classList.remove("bad"));
-    for (const line of errors.keys()) (gutter.children[line - 1] ?? gutter.lastElementChild).classList.add("bad");
-    text.ariaInvalid = String(errors.size > 0);
+    for (const line of errors) (gutter.children[line - 1] ?? gutter.lastElementChild).classList.add("bad");
+    text.ariaInvalid = String(errors.length > 0);
   };
   editor.after(message);
   text.addEventListener("scroll", align);
   text.addEventListener("keydown", (event) => indent(text, event));
   text.addEventListener("input", () => {
     number();
-    mark(new Map());
+    mark([]);
   });
   text.form?.addEventListener("htmx:finally:request", ({ target }) => {
     if (target !== text.form) return;
-    const errors = errorsIn(editor.getAttribute("data-file") ?? ""), [first] = errors.keys();
+    const errors = errorsIn(editor.getAttribute("data-file") ?? ""), [first] = errors;
     mark(errors);
-    Object.assign(message, { textContent: [...errors.values()].join("\n"), hidden: !first });
+    Object.assign(message, { textContent: result.innerText.replace(/\n+/g, "\n"), hidden: !first });
     if (!first) return;
     const start = text.value.split("\n", first - 1).reduce((sum, line) => sum + line.length + 1, 0);
     text.setSelectionRange(start, start);

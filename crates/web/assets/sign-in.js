@@ -46,7 +46,7 @@ async function useProvider() {
 function useLink() {
   const code = location.hash.replace(/^#(code=)?/, "");
   history.replaceState(null, "", location.pathname + location.search);
-  if (code && code !== "main") signIn({ code }).catch(report);
+  if (code && !/^(main$|value-)/.test(code)) signIn({ code }).catch(report);
 }
 
 // A link from another site arrives without the cookie, but this page's own requests have it.

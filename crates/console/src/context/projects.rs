@@ -57,8 +57,9 @@ impl Context {
         let Some(project) = self.other_project(stored) else { return notice };
         for text in notice.lines.iter_mut().chain([&mut notice.title, &mut notice.code]) {
             *text = text.replace(&ProjectId::of(stored).prefix(), "");
+            // A suggested command starts its text, or follows a colon.
             if !text.contains("--project") {
-                *text = text.replace("roost ", &format!("roost --project {project} "));
+                *text = format!(": {text}").replace(": roost ", &format!(": roost --project {project} ")).split_off(2);
             }
         }
         Notice { title: format!("Project {project}: {}", notice.title), ..notice }

@@ -1,8 +1,9 @@
 //! Shows a workload's environment variables, and reads the form that edits them.
 
+use super::data::parts::link_button;
 use crate::{
     action::Change,
-    context::{Context, Parameters},
+    context::{Context, Parameters, segment},
     difference::masked,
 };
 use api::{
@@ -11,7 +12,7 @@ use api::{
     spec::{ContainerTemplate, PodTemplate, Variable},
 };
 use std::collections::BTreeMap;
-use web::{Block, Field, Input, Table, Text};
+use web::{Block, Button, Field, Input, Table, Text};
 
 pub const EXPLANATION: &str =
     "The instances are replaced with ones that have the new values. If those fail, the change is undone.";
@@ -41,17 +42,25 @@ fn values(container: &ContainerTemplate) -> BTreeMap<&String, Text> {
 }
 
 /// Lists a pod's variables without the values of credentials. For an application, `own` names those that the user has set.
-pub fn table(cx: &Context, template: &PodTemplate, own: Option<&[String]>) -> Vec<Block> {
+/// With the button of the form, each row that the form has leads to its field.
+pub fn table(cx: &Context, template: &PodTemplate, own: Option<&[String]>, edit: Option<Button>) -> Vec<Block> {
     let mut rows = Vec::new();
-    for container in &template.containers {
+    for (index, container) in template.containers.iter().enumerate() {
         for (name, value) in values(container) {
             let mut label = vec![Text::code(name)];
             label.extend((template.containers.len() > 1).then(|| Text::Muted(format!("in {}", container.name))));
             label.extend(own.filter(|own| !own.contains(name)).map(|_| Text::Muted("set by Roost".to_owned())));
-            rows.push(vec![Text::Several(label), value]);
+            let has_field = index == 0 && own.map_or(container.env.contains_key(name), |own| own.contains(name));
+            let button = edit
+                .iter()
+                .filter(|_| has_field)
+                .map(|form| link_button("Change", format!("{}#value-{}", form.href, segment(name))));
+            rows.push(vec![Text::Several(label), value, Text::Buttons(button.collect())]);
         }
     }
-    Vec::from_iter((!rows.is_empty()).then(|| Block::Table(cx.paged_by("variables", Table::new(&["Name", "Value"], rows)))))
+    Vec::from_iter(
+        (!rows.is_empty()).then(|| Block::Table(cx.paged_by("variables", Table::new(&["Name", "Value", "Actions"], rows)))),
+    )
 }
 
 /// Returns the field for new variables.

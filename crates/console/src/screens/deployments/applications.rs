@@ -88,9 +88,10 @@ pub async fn show(cx: &Context, view: &StackView) -> Result<Page> {
     page.add("", top);
     if let Some((own, main)) = view.application.as_ref().zip(jobs.first()) {
         page.add("Processes", vec![process_table(cx, &jobs)]);
+        let edit = VARIABLES.button(cx, &[("name", name)]).filter(|_| own.is_configurable);
         page.add(
             "Variables",
-            variables::table(cx, workloads::active_template(main), own.is_configurable.then_some(&own.variables)),
+            variables::table(cx, workloads::active_template(main), own.is_configurable.then_some(&own.variables), edit),
         );
         let charted =
             Vec::from_iter([(ObjectKind::Stack, name)].into_iter().chain(hosts.first().map(|host| (ObjectKind::Site, *host))));

@@ -57,7 +57,7 @@ pub async fn show(cx: &Context) -> Result<Page> {
     facts.extend(view.job.is_some().then(|| ("Revision", Text::plain(view.revision))));
     facts.extend(parts::template_facts(&template));
     page.add("Details", vec![Block::Facts(parts::labelled(facts))]);
-    page.add("Variables", variables::table(cx, &template, None));
+    page.add("Variables", variables::table(cx, &template, None, None));
     page.add("Usage", usage::charts(cx, &view).await);
     if view.job.is_none() {
         page.emphasise(&[actions::START.label, actions::UNFREEZE.label]);

@@ -88,7 +88,8 @@ pub async fn show(cx: &Context) -> Result<Page> {
     }
     let stack = job.metadata.as_ref().and_then(|own| own.owner.as_ref()).filter(|owner| owner.kind == ObjectKind::Stack);
     facts.extend(stack.map(|stack| ("Stack", parts::link(cx, "/stack", &stack.name))));
-    page.add("Variables", variables::table(cx, revisions::active_template(&job), None));
+    let edit = job_variables::EDIT.button(cx, &[("name", name)]).filter(|_| job.spec.run.is_none());
+    page.add("Variables", variables::table(cx, revisions::active_template(&job), None, edit));
     page.add("Details", vec![Block::Facts(parts::labelled(facts))]);
     page.add("Revisions", revisions::blocks(cx, &job, &actions::ROLLBACK));
     Ok(page)

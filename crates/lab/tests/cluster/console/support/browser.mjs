@@ -136,7 +136,7 @@ class Tab {
     await this.tabTo("[value=preview]");
     await this.page.keyboard.press("Enter");
     await this.sees(/\S/, "#result");
-    const text = await this.text("#result");
+    const text = (await this.text("#result")).replace(/\n+/g, "\n");
     assert.match(text, /^Preview: nothing has been changed/);
     return text;
   }
