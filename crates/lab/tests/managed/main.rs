@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 mod acme;
+mod alerts;
 mod apps;
 mod backend_names;
 mod balancers;

@@ -108,12 +108,7 @@ impl Alerts {
         let mut stored = self.load().await?;
         self.step(&mut stored, observed, explainer);
         stored.apply_silences();
-        match self.save(&mut stored).await {
-            Err(error) if self.cluster.replication().is_some() => return Err(error),
-            // The only manager's disk may be full, which is a reason to send alerts.
-            Err(error) => tracing::warn!(%error, "cannot store the alerts"),
-            Ok(()) => {}
-        }
+        self.save(&mut stored).await?;
         Ok(stored.all().cloned().collect())
     }
 

@@ -58,6 +58,11 @@ pub fn damage(repository: &str) -> Result<()> {
     with_repository(repository, |all| all.iter_mut().for_each(|snapshot| snapshot.is_damaged = true))
 }
 
+/// Undoes [`damage`].
+pub fn repair(repository: &str) -> Result<()> {
+    with_repository(repository, |all| all.iter_mut().for_each(|snapshot| snapshot.is_damaged = false))
+}
+
 fn with_repository<T>(location: &str, action: impl FnOnce(&mut Vec<Snapshot>) -> T) -> Result<T> {
     let missing = || Error::not_found(format!("there is no repository in {location}"));
     REPOSITORIES.with_borrow_mut(|all| all.get_mut(location).map(action).ok_or_else(missing))

@@ -64,6 +64,7 @@ fn repair_everything(lab: &Lab) {
     ok(lab, &format!("job add tiny 1 --name late {SLEEP}"));
     ok(lab, "project set shop --instances 10");
     set_certificate(lab, 90);
+    backup_worker::repair(fixtures::REPOSITORY).unwrap();
     lab.command(&words("backup run daily")).start().wait(TIMEOUT * 3).assert_code(0);
 }
 
@@ -188,20 +189,6 @@ fn a_crash_loop_behind_a_site_is_one_alert_that_says_why() {
         run_for(lab, 150);
         inbox.expect("resolved", &["crash_loop web"]);
         assert_eq!(["alert list", "alert list --all"].map(|line| lab.get::<Vec<Alert>>(&words(line)).len()), [0, 1]);
-    });
-}
-
-#[test]
-fn a_full_disk_of_the_only_manager_is_reported() {
-    with_tiny(1, |lab| {
-        let inbox = Inbox::new(lab, "default");
-        advance(Duration::from_secs(1));
-        lab.server("s1").machine.set_disk_full(true);
-        advance(MINUTE * 3);
-        inbox.expect("firing", &["disk_full s1"]);
-        lab.server("s1").machine.set_disk_full(false);
-        advance(MINUTE * 4);
-        inbox.expect("resolved", &["disk_full s1"]);
     });
 }
 

@@ -1,0 +1,45 @@
+//! Tests the alerts that depend on real connections, responses and disks.
+
+use crate::{cluster, curl, ok, start_backend};
+use api::alert::Alert;
+use lab::{FILLER, Lab, RootFs, eventually};
+use std::time::Duration;
+
+#[track_caller]
+fn wait_for(lab: &Lab, summaries: &[&str]) {
+    eventually(Duration::from_secs(240), &format!("the alerts are {summaries:?}"), || {
+        std::thread::sleep(Duration::from_secs(3));
+        Vec::from_iter(lab.get::<Vec<Alert>>(&["alert", "list"]).into_iter().map(|alert| alert.summary)) == summaries
+    });
+}
+
+#[test]
+#[ignore = "long: waits for the default delays"]
+fn a_wrong_port_and_a_failing_page_are_reported() {
+    let lab = &cluster(1, &["nginx"]);
+    let page = b"#!/bin/sh\nprintf 'Status: 500 Failed\\r\\n\\r\\n'\n";
+    lab.import("failing", RootFs::tiny().dir("srv/cgi-bin").program("srv/cgi-bin/index.cgi", page));
+    start_backend(lab, "addjob --name web tiny 1");
+    ok(lab, "job add failing 1 --name bad -- httpd -f -h /srv");
+    // The machine's own disk may be nearly full.
+    ok(lab, "alert settings --disk-percent 100");
+    ok(lab, "webserver add s1 -n ws");
+    for (site, backend, status) in [("good", "web:80", "200"), ("port", "web:81", "502"), ("page", "bad:80", "500")] {
+        ok(lab, &format!("site add ws {site}.example job:{backend}"));
+        let url = format!("--connect-to ::{}: {site}.example/?[1-12]", lab.address("s1"));
+        assert_eq!(curl(lab, &format!("-o /dev/null -w %{{http_code}} {url}")), status.repeat(12));
+    }
+    wait_for(lab, &["site port.example is down", "site page.example returns many errors"]);
+    assert!(ok(lab, "alert show port.example").stdout.contains("accepts no connections"));
+}
+
+#[test]
+#[ignore = "long: waits for the default delays"]
+fn the_only_manager_reports_that_its_own_disk_is_full() {
+    let lab = &Lab::up(1);
+    lab.use_small_disks(192, 8_000);
+    let full = FILLER::fill(&lab.server_dir("s1").join("lib"));
+    wait_for(lab, &["the disk of s1 is full"]);
+    drop(full);
+    wait_for(lab, &[]);
+}
