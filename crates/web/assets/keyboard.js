@@ -8,7 +8,7 @@ const shortcuts = /** @type {HTMLInputElement} */ (document.getElementById("shor
 /** Lists the actions and pages that match the typed text, and then a search for it. */
 function listMatches() {
   const text = input.value.trim();
-  const matches = ["#region-0 .button, .tabs a", "#sidebar .group a"]
+  const matches = ["#region-0 a.button, .tabs a", "#sidebar .group a"]
     .flatMap((selector) => [...document.querySelectorAll(selector)])
     .map((link) => ({ text: link.textContent ?? "", href: link.getAttribute("href") }))
     .filter((link) => link.text.toLowerCase().includes(text.toLowerCase()));

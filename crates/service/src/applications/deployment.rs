@@ -9,10 +9,41 @@ use api::{
     view::BootstrapRequest,
 };
 use autopilot::{DesignRequest, Image, Source, source::BuildFile};
+use base::sync::IgnorePoison as _;
+use std::sync::Mutex;
 use tokio::sync::mpsc;
 
 /// The number of a build's progress messages that may wait to be shown.
 const PROGRESS_QUEUE: usize = 64;
+/// The start of a line of progress that a build's step has printed.
+const OUTPUT_INDENT: &str = "    ";
+/// The most lines of a failed step that an event quotes, and the most characters of each.
+const QUOTED_LINES: usize = 10;
+const QUOTED_CHARS: usize = 200;
+
+/// The last lines that a build's latest step has printed. They explain the failure of a build that no client has watched.
+#[derive(Default)]
+pub struct StepOutput(Mutex<Vec<String>>);
+
+impl StepOutput {
+    /// Takes a line of a deployment's progress.
+    pub fn add(&self, progress: &str) {
+        let mut lines = self.0.lock().ignore_poison();
+        match progress.strip_prefix(OUTPUT_INDENT) {
+            Some(line) => lines.push(line.chars().take(QUOTED_CHARS).collect()),
+            None => lines.clear(),
+        }
+        if lines.len() > QUOTED_LINES {
+            lines.remove(0);
+        }
+    }
+
+    /// Adds the lines to an error's message. An event shows them only to callers that may read logs.
+    pub fn append_to(&self, mut error: Error) -> Error {
+        error.message.extend(self.0.lock().ignore_poison().iter().map(|line| format!("\n{line}")));
+        error
+    }
+}
 
 /// A commit that is to be deployed.
 #[derive(Clone, Copy)]
@@ -32,7 +63,7 @@ fn describe(progress: ImageProgress) -> Option<String> {
         ImageProgress::Step { number, of, text, cached } => {
             Some(format!("step {number}/{of}: {text}{}", if cached { " (cached)" } else { "" }))
         }
-        ImageProgress::Output { line, .. } => Some(format!("    {line}")),
+        ImageProgress::Output { line, .. } => Some(format!("{OUTPUT_INDENT}{line}")),
         ImageProgress::Working { message } | ImageProgress::Waiting { message } => Some(message),
         ImageProgress::Fetching { what, done, total } if done == total => Some(format!("fetched {what}")),
         _ => None,

@@ -2,7 +2,7 @@
 
 use super::{
     Applications, COMPONENT,
-    deployment::Commit,
+    deployment::{Commit, StepOutput},
     previews::origin_of,
     remote::Remote,
     repository::Repository,
@@ -135,13 +135,15 @@ impl Applications {
         let fetched = remote.fetch(branch).await;
         let id = fetched.as_deref().unwrap_or(listed).to_owned();
         let record = async || self.record(name, &|git| drop(git.tried.insert(branch.to_owned(), id.clone()))).await;
-        let commit = Commit { repository: remote.local, id: &id, author: &author, show: &|_| (), data_server: None };
+        let output = StepOutput::default();
+        let commit =
+            Commit { repository: remote.local, id: &id, author: &author, show: &|line| output.add(line), data_server: None };
         let deployed = async {
             fetched?;
             if let Some(previews) = previews {
                 return self.deploy_preview(&origin, previews, commit).await;
             }
-            let request = self.build(name, commit, DesignRequest::default()).await?;
+            let request = self.build(name, commit, DesignRequest::default()).await.map_err(|error| output.append_to(error))?;
             // The settings are read after the build, because the user may have corrected them meanwhile.
             let pending = self.pending(name).await?;
             if pending.is_some() && self.git_source(name).settings != settings {

@@ -9,7 +9,7 @@ use crate::{
     context::{Context, search_field, segment},
     screens::{
         charts,
-        data::parts::{buttons, failure, link_button, note},
+        data::parts::{buttons, link_button, note},
         status, streams, variables,
         workloads::{self, parts},
     },
@@ -156,8 +156,9 @@ async fn git_progress(cx: &Context, view: &StackView) -> Result<Option<Notice>> 
     let (image, operations) =
         (format!("{}:", StackBuild::repository(name)), cx.get::<Vec<OperationView>>(api::operation::PATH).await?);
     let build = operations.iter().rfind(|one| one.target.kind == ObjectKind::Image && one.target.name.starts_with(&image));
-    let buttons = Vec::from_iter(build.map(|build| link_button("Show the build", cx.href("/operation", &[("id", &build.id)]))));
+
     if let Some(running) = build.filter(|build| !build.state.is_finished()) {
+        let buttons = vec![link_button("Show the build", cx.href("/operation", &[("id", &running.id)]))];
         let progress = running.progress.as_ref().map_or("", |progress| &progress.message);
         return Ok(Some(Notice { tone: Tone::Busy, buttons, ..note("A commit is being built", progress) }));
     }
@@ -167,8 +168,7 @@ async fn git_progress(cx: &Context, view: &StackView) -> Result<Option<Notice>> 
         return Ok(view.stack.history.is_empty().then_some(Notice { tone: Tone::Busy, ..waiting }));
     };
     let title = format!("Deploying from git failed {}", parts::ago(cx, event.at));
-    Ok(Some(match build.and_then(|build| build.error.as_ref()).filter(|error| event.message.contains(&error.message)) {
-        Some(error) => Notice { buttons, ..failure(&title, error) },
-        None => Notice { tone: Tone::Bad, ..note(&title, &event.message) },
-    }))
+    let (cause, output) = event.message.split_once('\n').unwrap_or((&event.message, ""));
+    let code = Vec::from_iter(output.lines().map(parts::log_line)).join("\n");
+    Ok(Some(Notice { tone: Tone::Bad, code, ..note(&title, cause) }))
 }

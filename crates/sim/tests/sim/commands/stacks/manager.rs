@@ -382,7 +382,8 @@ fn files_are_stored_encrypted_and_follow_their_revisions() {
         let send = |value, text: &str| {
             start(lab, json!({"objects": [secret(value)], "source": {"files": [{"name": "a", "text": text}]}}))
         };
-        let text = || call::<Value>(lab, Method::GET, &format!("{SHOP}/source"), Value::Null).unwrap()["files"][0]["text"].take();
+        let text =
+            || call::<Value>(lab, Method::GET, &format!("{SHOP}/source"), Value::Null).unwrap()["files"][0]["text"].clone();
         finish(lab, &send("b25l", "# first").unwrap()).unwrap();
         assert!(send("b25l", "# reworded").unwrap().unchanged);
         let stored: String = lab.cluster.store.get(&format!("{}shop/1-source", store_key::STACK_REVISIONS)).unwrap();
