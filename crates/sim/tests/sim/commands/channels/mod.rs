@@ -71,7 +71,7 @@ fn credentials_from_a_stack_file_are_used_and_never_shown() {
         let (service, file) = (Receiver::start(), lab.files().join("stack.yaml"));
         std::fs::write(lab.files().join("token"), "hunter2\r\n").unwrap();
         let channel = format!("{{type: ntfy, url: '{}/hunter2', token: {{file: token}}}}", service.url);
-        std::fs::write(&file, format!("name: ops\nchannels:\n  phone: {channel}\n")).unwrap();
+        std::fs::write(&file, format!("stack: ops\nchannels:\n  phone: {channel}\n")).unwrap();
         let (apply, plan) = (format!("apply -f {}", file.display()), format!("plan -f {}", file.display()));
         let changes = [&apply, &plan, "channel set phone --remind 0 --logs", "secret key rotate", "channel test phone"];
         for line in changes.into_iter().chain(["channel list", "channel show phone -o json", "stack export --all", "events"]) {
