@@ -117,7 +117,13 @@ impl Webhooks {
             None if kind == Kind::Channel => alerts::send_test(&self.cluster, &record, &actor).boxed(),
             None => events::send_test(&self.cluster, name, &actor).boxed(),
         };
-        Ok(WebhookTest { error: attempt.await.err().map(|failure| failure.reason) })
+        let error = attempt.await.err().map(|failure| failure.reason);
+        // A channel may get no other message for months, so its status shows the outcome of the test.
+        if let Some(receiver) = self.receivers().get(&(kind, name.clone())).filter(|_| kind == Kind::Channel) {
+            let mut seen = receiver.statistics();
+            (seen.attempted, seen.error) = (Some(cluster::clock::now()), error.clone());
+        }
+        Ok(WebhookTest { error })
     }
 }
 

@@ -84,6 +84,7 @@ fn credentials_from_a_stack_file_are_used_and_never_shown() {
         assert!(!stored.contains("hunter2") && !stored.contains("aHVudGVyMg"), "{stored}");
         ok(lab, "channel set phone --url http://127.0.0.1:9/topic --reset token");
         fails(lab, "channel test phone", 1, "did not accept");
+        assert!(ok(lab, "channel status").stdout.contains("failing"));
     });
 }
 
