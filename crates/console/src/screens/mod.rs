@@ -86,13 +86,13 @@ pub fn actions() -> impl Iterator<Item = &'static Action> {
         .copied()
 }
 
-/// Returns the groups of links that the user may follow.
-pub fn navigation(cx: &Context) -> Vec<(String, Vec<Link>)> {
+/// Returns the groups of links that the user may follow. The current one is the page itself, or the list above it.
+pub fn navigation(cx: &Context, parent: Option<&Link>) -> Vec<(String, Vec<Link>)> {
     let mut groups = Vec::new();
     for (heading, entries) in NAVIGATION {
         let mut links = Vec::new();
         for (text, path, _) in entries.iter().filter(|entry| cx.may(entry.2)) {
-            let is_current = *path == cx.path || path.strip_suffix('s') == Some(cx.path.as_str());
+            let is_current = *path == cx.path || parent.is_some_and(|parent| parent.href == cx.href(path, &[]));
             links.push(Link { is_current, ..Link::new(text, cx.href(path, &[])) });
         }
         if !links.is_empty() {
