@@ -2,7 +2,7 @@
 
 use crate::{cluster, curl, ok, start_backend};
 use api::alert::Alert;
-use lab::{FILLER, Lab, RootFs, eventually};
+use lab::{FullDisk, Lab, RootFs, eventually};
 use std::time::Duration;
 
 #[track_caller]
@@ -38,7 +38,7 @@ fn a_wrong_port_and_a_failing_page_are_reported() {
 fn the_only_manager_reports_that_its_own_disk_is_full() {
     let lab = &Lab::up(1);
     lab.use_small_disks(192, 8_000);
-    let full = FILLER::fill(&lab.server_dir("s1").join("lib"));
+    let full = FullDisk::fill(&lab.server_dir("s1").join("lib"));
     wait_for(lab, &["the disk of s1 is full"]);
     drop(full);
     wait_for(lab, &[]);

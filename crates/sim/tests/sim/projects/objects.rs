@@ -103,6 +103,7 @@ pub fn fill(lab: &Lab) -> Client {
         "run -d --name box --server s1 tiny /bin/sleep 600",
         "snapshot box first",
         "push box s2:pushed",
+        "alert silence theirs --for 1h",
         "service publish theirs 192.0.2.9:80",
     ] {
         root(lab, &format!("--project blog {line}")).assert_code(0);
@@ -121,10 +122,15 @@ fn names(blog: &Client, prefix: &str, collection: &str) -> Vec<String> {
     let view = match collection {
         "operations" | "transfers" | "services" => get(format!("/v1/{collection}")).as_array().unwrap()[0].clone(),
         "logs" | "objects" | "why" => get("/v1/jobs/theirs".to_owned()),
+        "alerts" => get("/v1/alerts/silences".to_owned())[0].take(),
         "chains" => get("/v1/lbs/lb".to_owned()),
         _ => get(format!("/v1/{collection}/{}", name_in(collection))),
     };
-    let local = if matches!(collection, "operations" | "transfers") { view["id"].as_str().unwrap() } else { name_in(collection) };
+    let local = if matches!(collection, "alerts" | "operations" | "transfers") {
+        view["id"].as_str().unwrap()
+    } else {
+        name_in(collection)
+    };
     let ids = [&view["id"], &view["metadata"]["uid"]].into_iter().filter_map(Value::as_str).map(str::to_owned);
     [local.to_owned(), format!("{prefix}{local}")].into_iter().chain(ids).collect()
 }
