@@ -142,7 +142,7 @@ const lines = (text) => text.split("\n").map((line) => line.replace(/\s+/g, " ")
 /** Rewrites the plan that a command prints as the diff that the console shows. The last line only counts the others. */
 const asDiff = (plan) => lines(plan).slice(0, -1).flatMap((line) => {
   const [, path, before, after] = /^(\S+): (.*) -> (.*?)( \(causes the restart\))?$/.exec(line) ?? [];
-  if (path) return [`- ${path}: ${before}`, `+ ${path}: ${after}`];
+  if (path) return [`- ${path}: ${before}`, `+ ${path}: ${after}`].filter((side) => !side.endsWith(": (none)"));
   const sign = { create: "+", change: "~", remove: "-" }[line.split(" ")[0]];
   return sign ? `${sign} ${line}` : line.replace(/^keep (.*), which holds data.*/, "keep the data of $1");
 });
