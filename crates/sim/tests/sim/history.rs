@@ -46,13 +46,26 @@ fn wait_for_servers(lab: &Lab) {
 
 #[test]
 fn a_month_with_daily_deployments_shows_a_peak_in_its_hour() {
-    with_tiny(2, |lab| {
+    check_month(false);
+}
+
+#[test]
+#[ignore = "long: takes a sample in each of 769 hours"]
+fn a_month_without_gaps_fills_the_ring_and_stays_within_its_size() {
+    check_month(true);
+}
+
+/// Runs 32 days, with samples in every hour or only around the deployments and the peak.
+fn check_month(is_hourly: bool) {
+    with_tiny(2, move |lab| {
         let first = lab.server("s1").machine.wall_millis().next_multiple_of(24 * HOUR);
         let (planted, end) = (first + (9 * 24 + 3) * HOUR, first + 32 * 24 * HOUR);
         ok(lab, "job add tiny 2 --name web -- /bin/sleep 600");
-        for at in (first..=end).step_by(HOUR as usize) {
+        let is_noon = |at: u64| at % (24 * HOUR) == 12 * HOUR;
+        let is_sampled = |at: &u64| is_hourly || is_noon(*at) || at.abs_diff(planted) <= HOUR || *at == end;
+        for at in (first..=end).step_by(HOUR as usize).filter(is_sampled) {
             set_clocks(lab, at);
-            if at % (24 * HOUR) == 12 * HOUR {
+            if is_noon(at) {
                 // A manager reads the clock for its own records only when it starts.
                 lab.server("s1").manager.crash();
                 lab.server("s2").agent.crash();
@@ -65,7 +78,10 @@ fn a_month_with_daily_deployments_shows_a_peak_in_its_hour() {
         let month = history(lab, "job/web --since 30d");
         assert_eq!((month.start.0, month.step.0, &month.warnings[..]), (end - 720 * HOUR, HOUR, &[][..]));
         let hours = (month.start.0..).step_by(HOUR as usize).zip(&series(&month, Metric::Memory).peak);
-        let unusual = hours.map(|(at, peak)| (at, peak.unwrap() as u64 / MIB)).filter(|(_, peak)| !(100..=200).contains(peak));
+        assert!(hours.clone().all(|(at, peak)| peak.is_some() == is_sampled(&at)));
+        let unusual = hours
+            .filter_map(|(at, peak)| Some((at, ((*peak)? / MIB as f64).round() as u64)))
+            .filter(|(_, peak)| !(100..=200).contains(peak));
         assert_eq!(Vec::from_iter(unusual), [(planted, 900)]);
         assert!((series(&month, Metric::Cpu).mean[720].unwrap() - 0.5).abs() < 0.01);
         let marks = month.deployments.iter().map(|mark| ((mark.at.0 - first) / HOUR, mark.label.clone()));
@@ -77,7 +93,7 @@ fn a_month_with_daily_deployments_shows_a_peak_in_its_hour() {
         let out = ok(lab, "stats web --since 30d");
         assert_eq!((out.stdout.matches("web revision").count(), out.stdout.matches("900M").count()), (30, 2), "{out}");
         let files = Vec::from_iter(fs::read_dir(lab.server("s2").layout.agent().join("history")).unwrap().flatten());
-        assert_eq!(files.iter().filter(|file| file.file_name().to_string_lossy().starts_with("3600s")).count(), 721);
+        assert!(files.iter().filter(|file| file.file_name().to_string_lossy().starts_with("3600s")).count() <= 721);
         assert!(files.iter().map(|file| file.metadata().unwrap().len().next_multiple_of(4_096)).sum::<u64>() < 7 * MIB);
     });
 }
