@@ -91,7 +91,7 @@ fn check_month(is_hourly: bool) {
         );
 
         let out = ok(lab, "stats web --since 30d");
-        assert_eq!((out.stdout.matches("web revision").count(), out.stdout.matches("900M").count()), (30, 2), "{out}");
+        assert_eq!((out.stdout.matches("web revision").count(), out.stdout.matches(" 900").count()), (30, 2), "{out}");
         let files = Vec::from_iter(fs::read_dir(lab.server("s2").layout.agent().join("history")).unwrap().flatten());
         assert!(files.iter().filter(|file| file.file_name().to_string_lossy().starts_with("3600s")).count() <= 721);
         assert!(files.iter().map(|file| file.metadata().unwrap().len().next_multiple_of(4_096)).sum::<u64>() < 7 * MIB);

@@ -4,7 +4,7 @@
 use model::{collections::Order as _, report::history::Step};
 use std::{cmp::Reverse, collections::BTreeMap};
 
-/// The size limit of a file, which holds about 900 jobs and containers.
+/// The size limit of a file, which holds about 800 jobs and containers.
 pub const BYTES_MAX: usize = 128 << 10;
 /// The last line of a file that has all rows of its step.
 const END: &str = "end\n";
