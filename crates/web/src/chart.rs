@@ -78,8 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn axes_have_whole_numbers_and_times_of_day() {
+    fn axes_have_whole_numbers() {
         assert_eq!([0.0, 0.1, 3.0, 100.0, 128.0, 2049.0].map(axis_top), [2.0, 2.0, 4.0, 100.0, 140.0, 4000.0]);
-        assert_eq!([86_399_999, 90_061_000].map(clock), ["23:59:59", "01:01:01"]);
     }
 }

@@ -206,7 +206,7 @@ mod tests {
     use super::*;
 
     fn line(text: &str) -> Entry {
-        Entry::Line { at: 0, name: "web/1".into(), instance: None, stderr: false, text: text.into() }
+        Entry::Line { at: 0, name: "web/1".into(), instance: None, stderr: false, text: text.into(), parts: Default::default() }
     }
 
     #[test]
