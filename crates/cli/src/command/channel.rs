@@ -62,7 +62,7 @@ pub enum Command {
     ///
     /// Example: roost channel show ops
     Show(ShowArgs),
-    /// Show delivery statistics since the manager started
+    /// Show each channel's deliveries and last error
     ///
     /// Example: roost channel status
     Status {

@@ -59,7 +59,8 @@ impl Context {
             *text = text.replace(&ProjectId::of(stored).prefix(), "");
             // A suggested command starts its text, or follows a colon.
             if !text.contains("--project") {
-                *text = format!(": {text}").replace(": roost ", &format!(": roost --project {project} ")).split_off(2);
+                let start = ": roost ";
+                *text = format!(": {text}").replace(start, &format!("{start}--project {project} ")).split_off(2);
             }
         }
         Notice { title: format!("Project {project}: {}", notice.title), ..notice }

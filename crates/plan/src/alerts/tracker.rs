@@ -183,7 +183,7 @@ fn describe(inputs: &Inputs<'_>, key: &AlertKey, symptom: &Symptom, effects: BTr
     consequences.dedup();
     let more = consequences.split_off(consequences.len().min(MAX_CONSEQUENCES)).len();
     consequences.extend((more > 0).then(|| format!("and {more} more")));
-    let command = if key.project.is_default() { "roost".to_owned() } else { format!("roost --project {project}") };
+    let selection = if key.project.is_default() { " ".to_owned() } else { format!(" --project {project} ") };
     let alert = Alert {
         id: format!("{:016x}", crate::resource::fingerprint(format!("{key:?} {}", inputs.now.0).as_bytes())),
         condition: key.condition,
@@ -194,7 +194,7 @@ fn describe(inputs: &Inputs<'_>, key: &AlertKey, symptom: &Symptom, effects: BTr
         cause: first_line(&symptom.cause),
         consequences,
         last_lines: Vec::new(),
-        next_command: symptom.next_command.replacen("roost", &command, 1),
+        next_command: symptom.next_command.replacen(' ', &selection, 1),
         fired: inputs.wall,
         resolved: None,
         silenced_until: None,
