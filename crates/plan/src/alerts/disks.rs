@@ -12,6 +12,8 @@ const PERIOD: Span = Span::seconds(600);
 const PERIODS: u64 = 3;
 /// How many percentage points below its threshold an alert resolves.
 const MARGIN: u8 = 2;
+/// The start of the problem that an agent reports when its last bytes or inodes are in use. Reports have no count of inodes.
+const REPORTED: &str = "the disk of this server is nearly full: ";
 
 /// One measurement of a disk. `used` is 0 if an older agent does not report it.
 #[derive(Clone, Copy, Debug)]
@@ -64,7 +66,10 @@ impl DiskTrend {
 pub(super) fn detect(inputs: &Inputs<'_>, found: &mut Detection) {
     for (object, trend) in &inputs.observed.disks {
         let (key, name) = (AlertKey::new(Condition::DiskFull, object.clone()), &object.name);
-        if let Some((what, cause)) = trend.problem(&(inputs.settings)(key.project), inputs.firing.contains(&key)) {
+        let report = inputs.state.reports.get(name.as_str()).filter(|_| object.kind == ObjectKind::Server);
+        let reported = report.and_then(|report| report.problems.iter().find_map(|problem| problem.strip_prefix(REPORTED)));
+        let measured = || trend.problem(&(inputs.settings)(key.project), inputs.firing.contains(&key));
+        if let Some((what, cause)) = reported.map(|cause| ("is full", cause.to_owned())).or_else(measured) {
             let symptom = if object.kind == ObjectKind::Server {
                 Symptom::new(format!("the disk of {name} {what}"), cause, "roost image prune --dry-run".to_owned())
             } else {
