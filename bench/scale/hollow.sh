@@ -137,7 +137,7 @@ idle() {
     local own theirs
     own=$(cpu "$manager") theirs=$(cpu "${hollows[@]}")
     sleep "$IDLE"
-    echo "idle: the manager uses $(calc 2 "($(cpu "$manager") - $own) / $IDLE / 1e6") cores," \
+    echo "idle: the manager uses $(calc 4 "($(cpu "$manager") - $own) / $IDLE / 1e6") cores," \
         "the hollow servers $(calc 2 "($(cpu "${hollows[@]}") - $theirs) / $IDLE / 1e6"); $(memories)"
 }
 
