@@ -48,7 +48,9 @@ fn load_through_haproxy_takes_a_job_up_and_down_again_without_a_failed_request()
     let to = SocketAddr::from((lab.address("s1"), 81));
     eventually(TIMEOUT, "the balancer answers", || lab.netns(OUTSIDE).run(|| Client::get(to).is_ok()));
     // A daemon has four times the CPU weight of its pods. While it copies images, the overloaded instances would answer too slowly.
-    eventually(TIMEOUT, "both images are on the other servers", || ok(lab, "events").stdout.matches("copied to").count() >= 4);
+    eventually(TIMEOUT, "HAProxy's image is on the other servers", || {
+        ok(lab, "events").stdout.lines().filter(|line| line.contains("haproxy") && line.contains("copied to")).count() >= 2
+    });
     // On a busy machine the instances get little CPU, so the connections must be enough to reach the maximum.
     ok(lab, "autoscale add web --min 2 --max 5 --cpu 10% --connections 3 --warmup 1s --down-after 10s");
 
