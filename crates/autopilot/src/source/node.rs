@@ -108,9 +108,11 @@ pub fn static_site(files: &Files) -> Result<String> {
     Ok(format!(
         "ARG BASE_IMAGE=node:{}\n{WEB_IMAGE}FROM $BASE_IMAGE AS build\n{}\
          RUN for folder in dist dist/*/browser build out _site public; do [ ! -f $folder/index.html ] || exec mv $folder .site; done; \\\n    \
-         echo 'the build has left no index.html in dist, build, out, _site or public'; exit 1\n{}",
+         echo 'the build has left no index.html in dist, build, out, _site or public'; exit 1\n{}\
+         COPY <<'END' /etc/nginx/conf.d/default.conf\n{}END\n",
         version(files, &package),
         build(files, &package),
-        serve_files("--from=build /app/.site")
+        serve_files("--from=build /app/.site"),
+        include_str!("built_site.conf")
     ))
 }

@@ -93,3 +93,9 @@ fn a_source_in_another_language_is_not_published_as_a_static_site() {
     assert!(error.message.ends_with("generates none for composer.json"), "{error}");
     assert!(BuildFile::choose(&files(&[("requirements.txt", "")])).unwrap_err().message.contains("how the application starts"));
 }
+
+#[test]
+fn only_a_built_site_answers_unknown_paths_with_its_index() {
+    let has_routes = |source: (&str, &str)| generated(&[source]).0.text.contains("try_files /index.html");
+    assert!(has_routes(("package.json", r#"{"scripts": {"build": "vite build"}}"#)) && !has_routes(("index.html", "")));
+}
