@@ -61,6 +61,8 @@ pub struct Draft {
     pub ports: Option<(Vec<u16>, &'static str)>,
     /// Why the main job cannot have several instances, apart from its volumes.
     pub single_instance: Option<String>,
+    /// The Procfile's worker that the main job runs, if the application has no web process.
+    pub worker: Option<String>,
     /// The processes of an image or a folder. Other sources have none, and take no flags for them.
     pub processes: Option<Processes>,
     /// Whether the main job's command comes from a Procfile, and so expects its port in the variable `PORT`.
@@ -78,6 +80,7 @@ impl Draft {
             objects: Vec::new(),
             ports: None,
             single_instance: None,
+            worker: None,
             processes: None,
             reads_port: false,
             variable_secrets: Vec::new(),

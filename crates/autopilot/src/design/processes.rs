@@ -7,7 +7,7 @@ use super::{
 use crate::{
     Facts,
     cluster::{COMMANDS, Commands},
-    source::{Processes, Task},
+    source::{Processes, Task, shell},
 };
 use api::{
     Error, Result, Span,
@@ -26,7 +26,7 @@ const INTERACTIVE: [&str; 5] = ["console", "migrate", "rake", "shell", "test"];
 /// Makes a job run a shell command. The image's entry point gets it as its arguments, as on Heroku and Dokku.
 fn set_command(job: &mut Workload, process: &str, command: &str) {
     let container = job.container();
-    container.command = Some(["/bin/sh", "-c", command].map(str::to_owned).into());
+    container.command = Some(shell::arguments(command).into());
     // Many applications tell production from development by this variable.
     container.env.entry("DYNO".to_owned()).or_insert_with(|| format!("{process}.1"));
 }
@@ -66,7 +66,8 @@ pub fn choose_main(draft: &mut Draft, facts: &Facts) -> Result<()> {
         draft.explain("job", "it runs the Procfile's web process");
     } else if let Some((name, command)) = main_worker(draft, &processes, facts)? {
         set_command(&mut draft.main, name, command);
-        draft.single_instance = Some("it is a worker".to_owned());
+        draft.worker = Some(name.clone());
+        draft.main.definition.update.recreate = true;
         draft.explain("job", format!("it runs the Procfile's process {name}, because there is no web process"));
     }
     Ok(())
@@ -136,9 +137,11 @@ pub fn add_others(draft: &mut Draft, facts: &Facts) -> Result<()> {
     // A run of a task must not wait for a release, so the tasks are copied before the main job does.
     tasks.iter().try_for_each(|(name, task)| add_task(draft, facts, name, task))?;
     processes.release.iter().try_for_each(|command| add_release(draft, facts, command))?;
-    let workers = || processes.workers.iter().filter(|(name, _)| !tasks.contains_key(*name) && Some(*name) != main);
-    workers().try_for_each(|(name, command)| add_worker(draft, facts, name, command))?;
-    for name in facts.choices.counts()?.into_keys().filter(|name| workers().all(|(own, _)| own != name)) {
+    let mut workers = processes.workers.iter().filter(|(name, _)| !tasks.contains_key(*name) && Some(*name) != main);
+    workers.try_for_each(|(name, command)| add_worker(draft, facts, name, command))?;
+    for name in
+        facts.choices.counts()?.into_keys().filter(|name| !processes.workers.contains_key(*name) || tasks.contains_key(*name))
+    {
         draft.explain("worker", format!("--scale {name} has no effect, because the Procfile has no such worker"));
     }
     data::admit_processes(draft, facts);

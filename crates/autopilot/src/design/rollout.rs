@@ -36,7 +36,7 @@ fn may_overlap(draft: &Draft, facts: &Facts, paths: &[&String]) -> (bool, &'stat
 fn configure_volumes(draft: &mut Draft, facts: &Facts) -> bool {
     let template = &draft.main.definition.template;
     let paths = super::scaling::local_paths(draft);
-    if paths.is_empty() || template.network == NetworkMode::Host {
+    if paths.is_empty() || draft.worker.is_some() || template.network == NetworkMode::Host {
         return template.network == NetworkMode::Host;
     }
     let ((overlaps, why), stop) = (may_overlap(draft, facts, &paths), template.stop_grace);

@@ -55,8 +55,21 @@ fn describe(rule: &Autoscaler) -> String {
     format!("{} to {} instances{aim}", rule.min, rule.max)
 }
 
+/// Gives a main job that is a worker the count that any other worker would have.
+fn set_worker_count(draft: &mut Draft, facts: &Facts, worker: &str) -> Result<()> {
+    if let Some(min) = facts.choices.min.filter(|min| *min > 1) {
+        return Err(Error::usage("--min does not apply to a worker").hint(format!("use --min 1 --scale {worker}={min}")));
+    }
+    draft.main.definition.count = Some(facts.choices.counts()?.get(worker).copied().unwrap_or(1));
+    draft.explain("scaling", format!("none, because the job is a worker; --scale {worker}=N sets its count"));
+    Ok(())
+}
+
 /// Adds the main job's scaling rule, or fixes its count at one. A rule in a Compose file wins over the defaults.
 pub fn add(draft: &mut Draft, facts: &Facts, has_site: bool) -> Result<()> {
+    if let Some(worker) = draft.worker.clone() {
+        return set_worker_count(draft, facts, &worker);
+    }
     let (choices, job) = (&facts.choices, draft.main.name.clone());
     let declared = draft.all(Kind::Autoscaler).find(|rule| rule.name == job.as_str());
     let declared = declared.and_then(|rule| Autoscaler::deserialize(&rule.spec).ok());

@@ -219,7 +219,7 @@ fn every_process_has_the_same_variables_and_may_connect_to_the_database() {
     assert_eq!((&web["env"]["PORT"], &web["health"]["probe"]["http"]["host"]), (&json!("8080"), &json!("a.test")));
     for (job, command) in [("shop-release", "migrate"), ("shop-worker", "work"), ("shop-mail", "send")] {
         let own = container(&first, job);
-        assert_eq!((&own["command"][2], &own["health"]), (&json!(command), &Value::Null), "{job}");
+        assert_eq!((&own["command"][2], &own["health"]), (&json!(format!("exec {command}")), &Value::Null), "{job}");
         assert!(["secret_env", "limits", "image"].iter().all(|field| own[field] == web[field]), "{job}");
         assert!(spec(&first, Kind::Db, "shop-db")["clients"].as_array().unwrap().contains(&json!(format!("job:{job}"))));
     }
@@ -232,6 +232,17 @@ fn every_process_has_the_same_variables_and_may_connect_to_the_database() {
     assert_eq!(without_source.objects, first.objects);
     let fewer = design(&facts_after(&first.objects, with_procfile("web: serve"), "--schedule mail=none")).unwrap();
     assert_eq!(spec(&fewer, Kind::Db, "shop-db")["clients"], json!(["job:shop"]));
+}
+
+#[test]
+fn a_worker_without_a_web_process_is_scaled_and_replaced_like_any_other() {
+    let first = plan(with_procfile("bot: work"), "").unwrap();
+    let scaled = design(&facts_after(&first.objects, Input::Deployed { image: image(json!({})) }, "--scale bot=3")).unwrap();
+    for (made, count) in [(first, 1), (scaled, 3)] {
+        let job = spec(&made, ObjectKind::Job, "shop");
+        assert_eq!((&job["count"], &job["update"]["recreate"]), (&json!(count), &json!(true)));
+        assert!(spec(&made, Kind::Autoscaler, "shop").is_null() && !made.explanation.contains("no effect"));
+    }
 }
 
 #[test]

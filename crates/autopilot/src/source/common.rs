@@ -1,6 +1,6 @@
 //! The parts that the generated Dockerfiles of all languages share.
 
-use super::Processes;
+use super::{Processes, shell};
 use api::{Error, Result};
 
 /// The user of a generated image. It has no entry in `/etc/passwd`, or the one that the base image gives it.
@@ -18,7 +18,7 @@ pub const WEB_IMAGE: &str = "ARG WEB_IMAGE=nginx:stable-alpine\n";
 
 /// Returns the last lines of a Dockerfile, which start the web process. A Procfile's command wins over `guessed`.
 pub fn start(processes: &Processes, guessed: Option<&str>) -> Result<String> {
-    let run = |command: &str| format!("CMD {}\n", serde_json::json!(["/bin/sh", "-c", command]));
+    let run = |command: &str| format!("CMD {}\n", serde_json::json!(shell::arguments(command)));
     match (&processes.web, guessed) {
         (Some(command), _) => Ok(run(command)),
         (None, _) if !processes.workers.is_empty() && guessed.is_none() => Ok(String::new()),

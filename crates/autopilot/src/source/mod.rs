@@ -6,6 +6,7 @@ pub(crate) mod dependencies;
 mod node;
 mod processes;
 mod python;
+pub(crate) mod shell;
 #[cfg(test)]
 mod tests;
 
