@@ -41,11 +41,16 @@ pub fn name_problem(line: &str) -> Option<&'static str> {
     }
 }
 
-/// Returns a warning if the value in `NAME=value` has a part that a shell would remove, but that Docker and Roost keep.
+/// Returns a warning if the value in `NAME=value` is not the one that a shell would read.
 fn value_warning(line: &str) -> Option<&'static str> {
     let (_, value) = line.split_once('=')?;
     if ['"', '\''].into_iter().any(|quote| value.len() > 1 && value.starts_with(quote) && value.ends_with(quote)) {
         Some("the quotes are part of the value, as in Docker")
+    } else if ['"', '\'']
+        .into_iter()
+        .any(|quote| value.strip_prefix(quote).is_some_and(|rest| !rest.is_empty() && !rest.contains(quote)))
+    {
+        Some("the value ends with its line although its quote is not closed, as in Docker")
     } else if value.ends_with(char::is_whitespace) {
         Some("the white space at the end is part of the value, as in Docker")
     } else {
@@ -58,8 +63,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_that_a_shell_would_shorten_gets_a_warning() {
-        for line in ["A=\"x\"", "A='x'", "A=x ", "A=x # note"] {
+    fn a_value_that_a_shell_would_read_differently_gets_a_warning() {
+        for line in ["A=\"x\"", "A='x'", "A=x ", "A=x # note", "A=\"first line", "A='{"] {
             assert!(value_warning(line).is_some(), "{line}");
         }
         for line in ["A", "A=", "A=\"", "A=x#y", "A={\"a\": 1}", "A=two words"] {
