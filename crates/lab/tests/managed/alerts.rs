@@ -7,7 +7,12 @@ use std::time::Duration;
 
 #[track_caller]
 fn wait_for(lab: &Lab, summaries: &[&str]) {
-    eventually(Duration::from_secs(240), &format!("the alerts are {summaries:?}"), || {
+    wait_at_most(240, lab, summaries);
+}
+
+#[track_caller]
+fn wait_at_most(seconds: u64, lab: &Lab, summaries: &[&str]) {
+    eventually(Duration::from_secs(seconds), &format!("the alerts are {summaries:?}"), || {
         std::thread::sleep(Duration::from_secs(3));
         Vec::from_iter(lab.get::<Vec<Alert>>(&["alert", "list"]).into_iter().map(|alert| alert.summary)) == summaries
     });
@@ -42,4 +47,18 @@ fn the_only_manager_reports_that_its_own_disk_is_full() {
     wait_for(lab, &["the disk of s1 is full"]);
     drop(full);
     wait_for(lab, &[]);
+}
+
+#[test]
+#[ignore = "long: volumes are measured every five minutes"]
+fn a_full_volume_is_reported_until_it_grows() {
+    let lab = &Lab::with_tiny(1);
+    // The machine's own disk may be nearly full.
+    lab.use_small_disks(1_024, 8_000);
+    ok(lab, "volume add data --size 48M");
+    ok(lab, "volume add empty --size 32M");
+    ok(lab, "run --rm -v data:/data tiny -- dd if=/dev/urandom of=/data/file bs=1M count=40 conv=fsync");
+    wait_at_most(540, lab, &["volume data is nearly full"]);
+    ok(lab, "volume grow data 256M");
+    wait_at_most(540, lab, &[]);
 }

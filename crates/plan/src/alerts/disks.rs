@@ -85,6 +85,8 @@ pub(super) fn detect(inputs: &Inputs<'_>, found: &mut Detection) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::alerts::Observations;
+    use api::object::ObjectRef;
 
     /// Judges a disk of 1,000 GB after each minute, and returns the last problem that it had.
     fn problem(minutes: u64, is_firing: bool, used: impl Fn(u64) -> u64) -> Option<&'static str> {
@@ -95,6 +97,25 @@ mod tests {
             last = trend.problem(&AlertSettings::default(), is_firing).map(|(what, _)| what).or(last);
         }
         last
+    }
+
+    #[test]
+    fn a_full_volume_is_reported_and_one_without_a_measurement_is_unknown() {
+        let key = |name: &str| AlertKey::new(Condition::DiskFull, ObjectRef::new(ObjectKind::Volume, name));
+        let (mut observed, mut found, at) = (Observations::default(), Detection::default(), Timestamp(0));
+        for (name, percentages) in
+            [("full", [Some(50), Some(100)]), ("freed", [Some(100), Some(50)]), ("away", [Some(100), None])]
+        {
+            let trend = observed.disks.entry(key(name).object).or_default();
+            for used in percentages {
+                trend.record(used.map(|used| DiskSample { at, used: Bytes(used), free: Bytes(100 - used) }));
+            }
+        }
+        let (state, settings) = (&api::ClusterState::default(), &|_| AlertSettings::default());
+        detect(&Inputs { state, observed: &observed, settings, firing: &[].into(), now: at, wall: at }, &mut found);
+        let texts = Vec::from_iter(found.symptoms.values().map(|one| [one.summary.as_str(), one.next_command.as_str()]));
+        assert_eq!(texts, [["volume full is full", "roost volume show full"]]);
+        assert_eq!(Vec::from_iter(found.unknown), [key("away")]);
     }
 
     #[test]
