@@ -3,7 +3,7 @@
 use super::data::parts::{notice, utc};
 use crate::context::{Context, append};
 use api::{
-    Span, Timestamp,
+    Result, Span, Timestamp,
     history::{DeploymentMark, Metric, PATH, Series, UsageHistory},
     object::ObjectKind,
 };
@@ -20,14 +20,18 @@ const NAMED_DEPLOYMENTS: usize = 5;
 
 /// Returns the charts of some objects for the period in the parameter `period`. All have the first object's deployments.
 pub async fn history(cx: &Context, objects: &[(ObjectKind, &str)]) -> Vec<Block> {
-    let period = PERIODS.iter().find(|one| one.0 == cx.value("period")).map_or(DEFAULT_PERIOD, |one| one.0);
+    let chosen = PERIODS.iter().map(|one| one.0).find(|period| *period == cx.value("period"));
+    let mut period = chosen.unwrap_or(DEFAULT_PERIOD);
+    let mut replies = read(cx, objects, period).await;
+    if chosen.is_none() && replies.iter().all(|reply| reply.as_ref().is_ok_and(fits_last_hour)) {
+        period = "1h";
+        replies = read(cx, objects, period).await;
+    }
     let links =
         PERIODS.map(|(value, text)| Link { is_current: value == period, ..Link::new(text, cx.with(&[("period", value)])) });
-    let path = |&(kind, name): &(ObjectKind, &str)| append(PATH, &[("kind", kind.as_str()), ("name", name), ("since", period)]);
-    let paths = Vec::from_iter(objects.iter().map(path));
-    let (mut blocks, mut all) = (vec![Block::Choices("Period", links.into())], Vec::<UsageHistory>::new());
-    for reply in join_all(Vec::from_iter(paths.iter().map(|path| cx.get_part(path, REUSE)))).await {
-        match reply.and_then(|reply| reply.json()) {
+    let (mut blocks, mut all) = (vec![Block::Choices("Period", links.into())], Vec::new());
+    for reply in replies {
+        match reply {
             Ok(history) => all.push(history),
             Err(error) => blocks.push(Block::Paragraph(format!("The history cannot be shown: {}.", error.message))),
         }
@@ -39,6 +43,19 @@ pub async fn history(cx: &Context, objects: &[(ObjectKind, &str)]) -> Vec<Block>
     warnings.dedup();
     blocks.extend((!warnings.is_empty()).then(|| notice(Tone::Warning, "Some values may be missing", warnings)));
     blocks
+}
+
+async fn read(cx: &Context, objects: &[(ObjectKind, &str)], period: &str) -> Vec<Result<UsageHistory>> {
+    let path = |&(kind, name): &(ObjectKind, &str)| append(PATH, &[("kind", kind.as_str()), ("name", name), ("since", period)]);
+    let paths = Vec::from_iter(objects.iter().map(path));
+    let replies = join_all(Vec::from_iter(paths.iter().map(|path| cx.get_part(path, REUSE)))).await;
+    replies.into_iter().map(|reply| reply?.json()).collect()
+}
+
+/// Whether a history has values, and all are from its last hour. The chart of a day would squeeze them against its edge.
+fn fits_last_hour(history: &UsageHistory) -> bool {
+    let steps = history.series.iter().map(|series| series.mean.iter().skip_while(|value| value.is_none()).count());
+    (1..=Span::seconds(3_600).0).contains(&(steps.max().unwrap_or(0) as u64 * history.step.0))
 }
 
 /// Returns a time in UTC, to the minute.
@@ -112,6 +129,17 @@ pub fn of_samples(title: &str, unit: &str, samples: Vec<(u64, f64)>) -> Option<C
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_new_object_is_shown_for_an_hour() {
+        let fits = |first: usize| {
+            let mean = Vec::from_iter((0..288).map(|index| (index == first).then_some(1.0)));
+            let series = vec![Series { metric: Metric::Cpu, peak: mean.clone(), mean }];
+            let (start, step) = (Timestamp(0), Span::seconds(300));
+            fits_last_hour(&UsageHistory { start, step, series, deployments: Vec::new(), warnings: Vec::new() })
+        };
+        assert_eq!([0, 275, 276, 287, 288].map(fits), [false, false, true, true, false]);
+    }
 
     #[test]
     fn a_short_peak_is_named_with_its_hour_although_the_mean_is_highest_in_another() {
