@@ -170,6 +170,7 @@ pub async fn run(options: Options, drivers: Drivers, changed: ChangedReceiver, s
     let serve = wire::server::serve_tls_on(router, listener, manager.identity.clone(), scope.clone());
     scope.component("agent's API", async move { serve.await.map_err(|error| error.message) });
     start_tunnel(&options, Arc::clone(&manager), &scope);
+    scope.job(identity::docker::serve_root(options.run_dir.clone(), scope.clone()));
     let contact = start_outage_components(&options, &engine, Arc::clone(&manager), &scope);
     if let Some(path) = options.discovery_socket.clone() {
         scope.component("endpoints' socket", manager::discovery_proxy::serve(Arc::clone(&manager), path, scope.clone()));

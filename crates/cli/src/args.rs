@@ -144,6 +144,8 @@ pub enum Command {
     User(Deferred<crate::command::user::UserCommand>),
     Whoami(crate::command::user::WhoamiArgs),
     Kubeconfig(crate::command::kubeconfig::KubeconfigArgs),
+    DockerContext(crate::command::docker_context::DockerContextArgs),
+    DialStdio(crate::command::dial_stdio::DialStdioArgs),
     /// List, wait for and cancel long-running work, such as moves and backups
     #[command(subcommand)]
     Operation(Deferred<operation::OperationCommand>),

@@ -57,7 +57,7 @@ pub struct ClientCommand {
 /// Parses a command line. If there is nothing to run (help was requested, or the usage is wrong), prints the help or error and
 /// returns the exit code as `Err`.
 pub fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocation, ExitCode> {
-    let args: Vec<OsString> = args.into_iter().collect();
+    let args = command::dial_stdio::rewrite(args.into_iter().collect());
     let other_tool_hint = parser::usage::other_tools::hint(&parser::flat_commands::typed_command(&args));
     let parsed = parse_canonical(parser::flat_commands::rewrite(args));
     let Cli { command, global } = parsed.map_err(|error| parser::usage::report(&error, other_tool_hint))?;

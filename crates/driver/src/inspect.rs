@@ -3,7 +3,10 @@
 use crate::{Result, image::Upper};
 use model::{InstanceId, Name, primitives::quantity::Bytes, report::InstanceStats};
 use serde::{Deserialize, Serialize};
-use std::{os::unix::net::UnixStream, path::PathBuf};
+use std::{
+    os::unix::net::{UnixListener, UnixStream},
+    path::PathBuf,
+};
 
 /// A connection to a container's main process. It closes when the process exits or the value is dropped. Disconnecting does not
 /// affect the process.
@@ -37,9 +40,17 @@ pub struct PodUsage {
     pub cpu_micros: u64,
 }
 
+/// Gives out the sockets that a runtime has mounted in pods. They stay open while their pod runs, even without an agent.
+pub trait Listeners {
+    /// Returns a copy of each listening socket of a running pod.
+    fn listeners(&self, _id: InstanceId) -> Result<Vec<UnixListener>> {
+        Ok(Vec::new())
+    }
+}
+
 /// Inspects pods and attaches to their processes. This is separate from [`crate::Runtime`] because all runtimes share one
 /// implementation.
-pub trait Inspect: crate::counters::Meter + Send + Sync {
+pub trait Inspect: crate::counters::Meter + Listeners + Send + Sync {
     /// Returns the pod's full resource statistics.
     fn stats(&self, id: InstanceId) -> Result<InstanceStats>;
 

@@ -1,6 +1,6 @@
 //! The container runtime traits, and the types that describe a pod to run.
 
-pub use crate::inspect::{Console, Inspect, LogPosition, PodUsage};
+pub use crate::inspect::{Console, Inspect, Listeners, LogPosition, PodUsage};
 
 use crate::{DriverError, Result};
 use model::{
@@ -183,6 +183,16 @@ pub struct MountRun {
     /// The absolute path in the container.
     pub target: String,
     pub read_only: bool,
+}
+
+/// The name of a directory in which the runtime creates each mounted source as a socket. See [`Listeners`].
+pub const LISTENERS_DIR: &str = "_roost-listeners";
+
+impl MountRun {
+    /// Whether the source is in a [`LISTENERS_DIR`].
+    pub fn is_listener(&self) -> bool {
+        self.source.parent().is_some_and(|directory| directory.ends_with(LISTENERS_DIR))
+    }
 }
 
 /// The status of a pod as observed by the runtime.

@@ -10,6 +10,7 @@ pub mod assignment;
 pub mod backup;
 pub mod cluster;
 pub mod collections;
+pub mod docker;
 pub mod error;
 pub mod identity;
 pub mod image;

@@ -219,6 +219,7 @@ impl Actor {
     /// Checks that the caller may choose the code that a pod runs. Doing so gives the caller the pod's privileges on its server,
     /// so a privileged pod requires [`Verb::Root`].
     pub fn may_control(&self, template: &PodTemplate) -> Result<()> {
+        self.may_use_socket(template)?;
         // A job's token without a user can only replace the image of a job whose settings an administrator has chosen.
         let powers = if self.chooses_settings() { template.restricted_flags() } else { template.dangerous_flags() };
         if powers.is_empty() {

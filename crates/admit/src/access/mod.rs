@@ -3,6 +3,7 @@
 mod actor;
 pub mod audit;
 pub mod audit_fields;
+mod docker_socket;
 pub mod identity;
 pub mod kubernetes;
 mod protected;

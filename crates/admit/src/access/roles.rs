@@ -1,6 +1,6 @@
 //! Finds the role that a credential has in a project, from the roles of its user and of the user's groups.
 
-use super::{actor::Actor, table::Verb};
+use super::{actor::Actor, docker_socket, table::Verb};
 use api::{
     ClusterState, Error, Result, Timestamp,
     cluster::access::{ApiGrant, Role},
@@ -66,8 +66,8 @@ impl Actor {
         actor.scope = scope;
         if let Some(name) = &self.user {
             let no_role = || Error::not_allowed(format!("{} has no role in this cluster", api::user::shown_name(name)));
-            let user = state.users.get(name).ok_or_else(no_role)?;
-            actor.take_roles(state, &holders(state, user, now));
+            let user = state.users.get(name).cloned().or_else(|| docker_socket::user(name, now)).ok_or_else(no_role)?;
+            actor.take_roles(state, &holders(state, &user, now));
         }
         let ProjectScope::One(id) = scope else { return Ok(actor) };
         let name = state.projects.name_of(id).ok_or_else(|| no_project(&id.to_string()))?;

@@ -35,9 +35,7 @@ pub fn prepare(state: &ClusterState, mut spec: ContainerSpec, now: Timestamp) ->
     if template.containers.iter().any(|container| !container.slot_mounts.is_empty()) {
         return Err(Error::usage("only a job's instance has a slot: use mounts instead of slot_mounts"));
     }
-    if spec.remove_on_exit && spec.template.containers.iter().any(|container| container.restart == Restart::Always) {
-        return Err(Error::usage("a container that always restarts is never removed: leave out --rm or --restart always"));
-    }
+    check_removable(&spec)?;
     check_name_available(state, &spec.name)?;
     check_aliases(state, &spec.name, &spec.template)?;
     image::resolve(state, &mut template)?;
@@ -46,7 +44,7 @@ pub fn prepare(state: &ClusterState, mut spec: ContainerSpec, now: Timestamp) ->
         crate::mounts::check_survives_failover(volume, Owner::Container(&spec.name), &template)?;
     }
     references::check_start_order(state, &spec.name, &template)?;
-    plan::validate_attachments(state, Owner::Container(&spec.name), &template)?;
+    crate::network_attach::check_new(state, &spec)?;
     spec.template = Arc::new(template);
     spec.created = now;
     if let Some(server) = &spec.server {
@@ -81,8 +79,7 @@ pub fn prepare_near(state: &ClusterState, spec: &ContainerSpec, here: Option<&Na
     let near = || prepare(state, ContainerSpec { server: Some(here.clone()), ..spec.clone() }, now);
     let ports = &spec.template.publish;
     let mounts = spec.template.containers.iter().flat_map(|container| &container.mounts);
-    let is_bound =
-        ports.iter().any(|port| port.address.is_some()) || mounts.into_iter().any(|mount| mount.source.starts_with('/'));
+    let is_bound = ports.iter().any(|port| port.address.is_some()) || mounts.into_iter().any(|mount| mount.is_host_path());
     match (is_bound, ports.is_empty()) {
         (true, _) => near(),
         (false, false) => {
@@ -97,9 +94,13 @@ pub fn set_limits(state: &ClusterState, spec: &ContainerSpec, request: &LimitsRe
     let mut template = spec.template.as_ref().clone();
     if let Some(first) = template.containers.first_mut() {
         first.limits = request.applied_to(&first.limits);
+        if let Some(restart) = request.restart {
+            (first.restart, first.restarts_max) = (restart, request.restarts_max);
+        }
     }
     validate::check(validate::pod(&template))?;
     let fresh = ContainerSpec { template: Arc::new(template), ..spec.clone() };
+    check_removable(&fresh)?;
     // Check capacity by placing the container again on its current server, with the new limits.
     let mut trial = state.clone();
     let placement = trial.container_plans.remove(&spec.name).and_then(|plan| plan.placement.clone());
@@ -110,6 +111,13 @@ pub fn set_limits(state: &ClusterState, spec: &ContainerSpec, request: &LimitsRe
         place(&trial, &spec.name, now)?;
     }
     Ok(fresh)
+}
+
+fn check_removable(spec: &ContainerSpec) -> Result<()> {
+    if spec.remove_on_exit && spec.template.containers.iter().any(|container| container.restart == Restart::Always) {
+        return Err(Error::usage("a container that always restarts is never removed: leave out --rm or --restart always"));
+    }
+    Ok(())
 }
 
 /// Names that already have a meaning on every server or in every container.

@@ -153,7 +153,7 @@ pub fn check_portable(state: &ClusterState, Transfer { view, target, request, ..
         return Err(Error::conflict(format!("{container} runs on {here}, and server {to} is {there}")));
     }
     let mut mounts = target.template.containers.iter().flat_map(|container| &container.mounts);
-    if let Some(bind) = mounts.find(|mount| mount.source.starts_with('/')).filter(|_| !request.skip_binds && from != to) {
+    if let Some(bind) = mounts.find(|mount| mount.is_host_path()).filter(|_| !request.skip_binds && from != to) {
         return Err(Error::conflict(format!("{container} mounts {} of server {from}, which is not copied", bind.source))
             .hint(format!("add --skip-binds to mount the same path of {to}")));
     }

@@ -139,7 +139,11 @@ impl AgentContext {
         let runtimes = setup.drivers.runtimes.iter().map(|runtime| (runtime.info(), runtime));
         let usable = runtimes.filter(|(info, _)| info.unavailable.is_none());
         Self {
-            identity_sockets: IdentitySockets::new(setup.projected_dir.clone(), setup.scope.clone()),
+            identity_sockets: IdentitySockets::new(
+                setup.projected_dir.clone(),
+                Arc::clone(&setup.drivers.inspect),
+                setup.scope.clone(),
+            ),
             history: History::new(&setup.state_dir),
             server: setup.server,
             volumes: setup.state_dir.join(driver::volume::VOLUMES_DIR),

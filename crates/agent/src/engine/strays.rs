@@ -99,7 +99,11 @@ fn is_same_workload(stray: &Stray, pod: &PodAssignment) -> bool {
 }
 
 fn writable_mounts(template: &PodTemplate) -> impl Iterator<Item = &Mount> {
-    template.containers.iter().flat_map(|container| &container.mounts).filter(|mount| !mount.read_only)
+    template
+        .containers
+        .iter()
+        .flat_map(|container| &container.mounts)
+        .filter(|mount| !mount.read_only && mount.docker_access().is_none())
 }
 
 /// A stray's entries in the previous assignment.

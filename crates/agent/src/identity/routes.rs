@@ -1,4 +1,4 @@
-//! The routes of a pod's identity socket.
+//! The routes of a pod's identity socket and of its `docker.sock`.
 //!
 //! *Invariant:* a request that the pod has written is forwarded only on a connection without the server's certificate.
 
@@ -13,6 +13,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use model::{
     Error, InstanceId, Kind, Result,
+    docker::SocketAccess,
     identity::{self, IdentityKeys, IdentityRequest, IdentityToken, SiteVerdict, SiteVisit},
 };
 use serde::Deserialize;
@@ -38,20 +39,35 @@ struct PodIdentity {
 }
 
 /// Returns the function that builds the router of each pod.
-pub fn for_pods(manager: Arc<ManagerLocation>) -> impl Fn(InstanceId) -> Router + Send + Sync + 'static {
-    move |instance| {
+pub fn for_pods(manager: Arc<ManagerLocation>) -> impl Fn(InstanceId, Option<SocketAccess>) -> Router + Send + Sync + 'static {
+    move |instance, docker| {
+        let pod = Arc::new(PodIdentity { instance, manager: Arc::clone(&manager), tokens: Mutex::default() });
+        if let Some(access) = docker {
+            return Router::new().fallback(move |request: Request| async move {
+                pod.forward(access.audience(), super::docker::for_manager(request)?).await
+            });
+        }
         Router::new()
             .route(identity::TOKEN_PATH, get(token))
             .route(identity::KEYS_PATH, get(keys))
             .route(identity::SIGN_IN_PATH, get(sign_in))
             .fallback(forward)
-            .with_state(Arc::new(PodIdentity { instance, manager: Arc::clone(&manager), tokens: Mutex::default() }))
+            .with_state(pod)
     }
 }
 
 impl PodIdentity {
     fn as_server(&self) -> Client {
         self.manager.link().client.with_timeout(MANAGER_TIMEOUT)
+    }
+
+    /// Sends a request to the manager with the pod's token for this audience.
+    async fn forward(&self, audience: &str, mut request: Request) -> Result<Response, ApiError> {
+        let IdentityToken { token, project, .. } = self.token(audience).await?;
+        let value = |text: String| HeaderValue::try_from(text).map_err(|error| Error::failed(error.to_string()));
+        request.headers_mut().insert(header::AUTHORIZATION, value(format!("Bearer {token}"))?);
+        request.headers_mut().entry(model::project::HEADER).or_insert(value(project)?);
+        Ok(self.manager.link().anonymous.forward(request).await?)
     }
 
     /// Returns a token with at least half of its lifetime left. Without a manager, any that has not expired will do.
@@ -83,6 +99,9 @@ struct TokenQuery {
 }
 
 async fn token(State(pod): State<Arc<PodIdentity>>, Query(query): Query<TokenQuery>) -> Result<String, ApiError> {
+    if query.audience.as_deref().and_then(SocketAccess::of_audience).is_some() {
+        return Err(Error::not_allowed("this audience is reserved for docker.sock").into());
+    }
     Ok(pod.token(query.audience.as_deref().unwrap_or(identity::DEFAULT_AUDIENCE)).await?.token)
 }
 
@@ -92,15 +111,11 @@ async fn keys(State(pod): State<Arc<PodIdentity>>) -> Result<Json<IdentityKeys>,
     Ok(Json(pod.manager.link().anonymous.with_timeout(MANAGER_TIMEOUT).get(identity::KEYS_PATH).await?))
 }
 
-async fn forward(State(pod): State<Arc<PodIdentity>>, mut request: Request) -> Result<Response, ApiError> {
+async fn forward(State(pod): State<Arc<PodIdentity>>, request: Request) -> Result<Response, ApiError> {
     if NOT_FORWARDED.iter().any(|prefix| request.uri().path().starts_with(prefix)) {
         return Err(Error::not_allowed("a container cannot join or sign in through its identity socket").into());
     }
-    let IdentityToken { token, project, .. } = pod.token(identity::API_AUDIENCE).await?;
-    let value = |text: String| HeaderValue::try_from(text).map_err(|error| Error::failed(error.to_string()));
-    request.headers_mut().insert(header::AUTHORIZATION, value(format!("Bearer {token}"))?);
-    request.headers_mut().entry(model::project::HEADER).or_insert(value(project)?);
-    Ok(pod.manager.link().anonymous.forward(request).await?)
+    pod.forward(identity::API_AUDIENCE, request).await
 }
 
 /// Answers the `auth_request` of Nginx, which admits a visitor only after a status of 2xx.

@@ -226,7 +226,9 @@ impl Action {
                 bundles::create_mount_points(&run, &ctx.projected_dir.join(id.to_string()))?;
                 reset_delegated_network(ctx, id, runtime.as_ref())?;
                 flush_start_of_task(ctx, id, &record)?;
-                ActionResult::Status(runtime.ensure(&run)?)
+                let status = runtime.ensure(&run);
+                ctx.identity_sockets.adopt(id);
+                ActionResult::Status(status?)
             }
             Self::Stop(runtime, grace) | Self::Interrupt(runtime, grace, _) => ActionResult::Status(runtime.stop(id, grace)?),
             Self::StopForRestart(runtime, grace, record) => {
@@ -348,6 +350,7 @@ pub fn pod_run(
     for (container, template) in run.containers.iter_mut().zip(&told.template.containers) {
         container.mounts.splice(..0, volumes::implied_mounts(ctx, state, id, template));
     }
+    crate::identity::docker::redirect_mounts(&mut run, &given);
     super::lifecycle::configure(&mut run, told)?;
     Ok((run, runtime))
 }

@@ -269,7 +269,7 @@ fn prepare_volume(ctx: &AgentContext, name: &str, fill: impl FnOnce(&Path) -> Re
 /// Returns the bind mounts whose host directory is created if it is missing, each with its container's name.
 pub fn creatable_bind_mounts(template: &PodTemplate) -> Vec<(Name, Mount)> {
     let mounts = template.containers.iter().flat_map(|container| container.mounts.iter().map(|mount| (&container.name, mount)));
-    let asked = mounts.filter(|(_, mount)| mount.create && mount.source.starts_with('/'));
+    let asked = mounts.filter(|(_, mount)| mount.create && mount.is_host_path() && mount.docker_access().is_none());
     asked.map(|(container, mount)| (container.clone(), mount.clone())).collect()
 }
 

@@ -62,7 +62,8 @@ fn own_project(caller: &Whoami) -> &str {
     caller.projects.keys().next().filter(|_| is_excluded).map_or(project::DEFAULT, String::as_str)
 }
 
-fn own_grant(caller: &Whoami) -> ApiGrant {
+/// Returns a grant with the caller's own rights.
+pub(super) fn own_grant(caller: &Whoami) -> ApiGrant {
     match caller.token.as_ref().and_then(|token| token.api.as_ref()) {
         Some(own) => ApiGrant { description: DESCRIPTION.to_owned(), ..own.grant.clone() },
         None => ApiGrant { role: caller.role.clone(), user: caller.user.clone(), ..ApiGrant::for_user("", DESCRIPTION) },

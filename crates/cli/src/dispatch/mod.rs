@@ -32,6 +32,7 @@ async fn connect_and_run(command: Command, global: &Global) -> Result<u8> {
         Command::Logout(args) => return login::logout(&args).map(|()| 0),
         Command::Hosts(Deferred(command)) => return hosts::run(command),
         Command::Context(Deferred(command)) => return context::run(global, command).await,
+        Command::DialStdio(args) => return crate::command::dial_stdio::run(&args).await.map(|()| 0),
         other => other,
     };
     let client = outage::choose_client(connect::client(global)?, &mut command).await?;
@@ -45,6 +46,7 @@ async fn connect_and_run(command: Command, global: &Global) -> Result<u8> {
         return crate::command::kubeconfig::run(&client, args, global).await.map(|()| 0);
     }
     match command {
+        Command::DockerContext(args) => crate::command::docker_context::run(&client, args, global).await.map(|()| 0),
         Command::Apply(args) => stack::apply(&client, args, global.project.as_ref()).await,
         Command::Plan(args) => stack::plan(&client, args, global.project.as_ref()).await,
         Command::Top(args) if args.opens_console() => Box::pin(crate::command::top::run(&client, global)).await,

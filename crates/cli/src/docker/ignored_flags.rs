@@ -47,7 +47,6 @@ impl FlagSet for RunFlagSet {
         ignored("link-local-ip", true, "a container has one address, which is reachable throughout the cluster"),
         ignored("mac-address", true, "a container's MAC address is derived from its IP address"),
         rejected("ip6", true, "a container's IPv6 address follows from its IPv4 address, which --ip sets"),
-        rejected("use-api-socket", false, "there is no docker here to connect to: mount /run/roost/api.sock with --volume"),
     ];
 }
 

@@ -55,6 +55,8 @@ pub const GROUPS: &[(&str, &[&str])] = &[
             "token",
             "sso",
             "kubeconfig",
+            "docker-context",
+            "dial-stdio",
             "context",
             "swarm",
             "node",

@@ -15,19 +15,19 @@ mod tuning;
 use crate::{
     command::set::SystemArgs,
     docker::ignored_flags::{IgnoredFlags, RunFlagSet},
-    parser::values::{MountArg, MountKind, PortsArg},
+    parser::values::{MountArg, PortsArg},
 };
 use api::{
     Error, Name, Result, Span,
     spec::{self, ContainerKind, ContainerTemplate, ImageRef, PodTemplate, Privileges, Restart},
 };
 use clap::{Args, ValueEnum};
+pub use dockermap::container::options::{SecurityArg, rights_from_options as rights};
 pub use environment::{EnvironmentArgs, parse_variables};
 pub use limits::LimitArgs;
 pub use networking::{NetworkArg, NetworkingArgs};
 use projected_files::OnChangeArg;
 pub use projected_files::ProjectedFileChanges;
-pub use security::{SecurityArg, rights_from_options as rights};
 pub use single_choice::parse_isolation;
 use std::str::FromStr;
 
@@ -45,6 +45,9 @@ pub struct TemplateArgs {
     /// Like --volume, in key=value form: type=bind,source=/on/server,target=/in/container,readonly
     #[arg(long, value_name = "KEY=VALUE,…", value_parser = MountArg::from_mount_flag)]
     pub mount: Vec<MountArg>,
+    /// Mount the project's socket of the Docker API at /var/run/docker.sock
+    #[arg(long)]
+    pub use_api_socket: bool,
     #[command(flatten)]
     pub given: projected_files::ProjectedFileArgs,
     /// Wait to start until this container or job is healthy, or in the given state: db, db:started, import:completed
@@ -158,11 +161,11 @@ impl TemplateArgs {
             ..ContainerTemplate::new(Name::parse("container", "main")?, image)
         };
         for MountArg(volume) in self.volume.iter().chain(&self.mount).cloned() {
-            match volume {
-                MountKind::Mount(mount) => container.mounts.push(mount),
-                MountKind::Anonymous(target) => container.volumes.push(target),
-                MountKind::Tmpfs(target, options) => drop(container.tuning.tmpfs.insert(target, options)),
-            }
+            volume.add_to(&mut container);
+        }
+        if self.use_api_socket {
+            let (source, target) = (api::docker::SOCKET.to_owned(), api::docker::DOCKER_SOCKETS[0].to_owned());
+            container.mounts.push(api::spec::Mount { source, target, ..Default::default() });
         }
         let (network, attachments) = self.naming.networks()?;
         Ok(PodTemplate {

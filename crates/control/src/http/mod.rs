@@ -4,6 +4,7 @@
 mod access;
 mod agent;
 mod deploy;
+pub mod docker;
 pub mod kubernetes;
 mod layers;
 mod list;
@@ -62,7 +63,9 @@ pub fn serve(router: Router, Sockets { local, remote }: Sockets, certificate: Ce
 
 /// Returns the whole API.
 pub fn api(services: &service::Services) -> Router {
-    layers::git::with_git_urls(deprecated::with_old_paths(router(ApiState::new(services))), services.applications())
+    let state = ApiState::new(services);
+    let own = layers::git::with_git_urls(deprecated::with_old_paths(router(state.clone())), services.applications());
+    docker::with_docker_api(own, state)
 }
 
 fn routes() -> Router<ApiState> {

@@ -1,6 +1,6 @@
 //! Sends each request to this manager's own API, to the leader, or to the read-only copy, as the manager's role requires.
 
-use crate::http::{forwarded, kubernetes};
+use crate::http::{docker, forwarded, kubernetes};
 use admit::Verb;
 use api::{
     Error, Name, Result, Span, Timestamp,
@@ -127,6 +127,9 @@ impl Dispatcher {
 
     pub fn router(&self) -> Router {
         let handle = |State(own): State<Self>, request: Request| async move {
+            if docker::is_docker(&request) {
+                return Ok(own.dispatch(request).await.unwrap_or_else(|error| dockerapi::error_response(&error)));
+            }
             let is_adapted = is_kubernetes(request.uri().path());
             let answer = own.dispatch(request).await;
             if is_adapted { Ok(kubernetes::dispatched(answer)) } else { answer.map_err(ApiError) }

@@ -5,7 +5,7 @@ use crate::{
     DriverError, Result,
     counters::{Meter, Reading},
     image::Upper,
-    runtime::{Console, Inspect, PodUsage},
+    runtime::{Console, Inspect, Listeners, PodUsage},
 };
 use model::{Bytes, Cpu, InstanceId, Name, report::InstanceStats};
 use std::{
@@ -100,6 +100,8 @@ impl Meter for FakeInspect {
         vec![model::stream::ContainerProcess { pid: 2, parent: 1, command: format!("/bin/{container}"), ..Default::default() }]
     }
 }
+
+impl Listeners for FakeInspect {}
 
 impl Inspect for FakeInspect {
     fn stats(&self, id: InstanceId) -> Result<InstanceStats> {

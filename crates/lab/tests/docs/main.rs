@@ -62,6 +62,7 @@ pages! {
     drill: "docs/drill.md", Start::Cluster(2);
     rebalance: "docs/rebalance.md", Start::Cluster(2);
     jobs: "docs/jobs.md", Start::Cluster(2);
+    docker_access: "docs/docker-access.md", Start::Cluster(1);
     kubernetes: "docs/kubernetes.md", Start::Cluster(1);
     logs: "docs/logs.md", Start::Cluster(2);
     alerts: "docs/alerts.md", Start::Cluster(1);

@@ -1,6 +1,6 @@
 //! The settings that a project's users may not use on a server that they share with others.
 
-use super::{ContainerTemplate, NetworkMode, PodTemplate, capability_mask};
+use super::{ContainerTemplate, Mount, NetworkMode, PodTemplate, capability_mask};
 
 /// The capabilities that every container has by default, and `IPC_LOCK`, which its memory limit bounds.
 const CONTAINED: [&str; 15] = [
@@ -26,8 +26,7 @@ impl PodTemplate {
     /// caller that may be root on a server may request these.
     pub fn dangerous_flags(&self) -> Vec<&'static str> {
         let inside = self.containers.iter().flat_map(|container| {
-            let host =
-                container.mounts.iter().any(|mount| mount.source.starts_with('/')).then_some("--volume of the server's files");
+            let host = container.mounts.iter().any(Mount::is_host_path).then_some("--volume of the server's files");
             let system = container.system.privileged.then_some("--privileged");
             let raw = container.system.has_host_access().then_some("--lxc with hooks, mounts or devices");
             container.rights.dangerous_flags().into_iter().chain(host).chain(system).chain(raw)

@@ -14,11 +14,14 @@ use crate::{
 use driver::{
     counters::{Meter, Reading},
     image::{IdRange, Upper},
-    runtime::{Console, ContainerRun, Inspect, PodRun, PodUsage},
+    runtime::{Console, ContainerRun, Inspect, Listeners, PodRun, PodUsage},
 };
 use model::{InstanceId, Name, report::InstanceStats, stream::ContainerProcess};
 use std::{
-    os::fd::{AsFd as _, OwnedFd},
+    os::{
+        fd::{AsFd as _, OwnedFd},
+        unix::net::UnixListener,
+    },
     path::PathBuf,
 };
 
@@ -121,6 +124,13 @@ impl Meter for Inspector {
     fn processes(&self, id: InstanceId, container: &Name) -> Vec<ContainerProcess> {
         let pids = self.layout.processes(&format!("{}/{id}/{container}", self.options.cgroup_parent));
         pids.into_iter().filter_map(procfs::describe).take(PROCESSES_MAX).collect()
+    }
+}
+
+impl Listeners for Inspector {
+    fn listeners(&self, id: InstanceId) -> driver::Result<Vec<UnixListener>> {
+        let shim = shim_client::connect(&PodPaths::new(&self.options, id).run)?;
+        Ok(shim_client::request_listeners(shim)?.into_iter().map(UnixListener::from).collect())
     }
 }
 

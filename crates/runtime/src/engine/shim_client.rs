@@ -34,8 +34,8 @@ pub fn connect(run: &Path) -> Result<UnixStream> {
     UnixStream::connect(socket_in(&directory)).map_err(|e| Error::io("reach the shim at", &run.join(SOCKET), e))
 }
 
-/// Sends one request and reads the response. Returns the connection for further use.
-pub fn send_request(mut connection: UnixStream, request: &Request) -> Result<(UnixStream, Response)> {
+/// Sends one request, and wakes a shim that does not respond.
+fn write_request(connection: &mut UnixStream, request: &Request) -> Result<()> {
     let mut line = serde_json::to_vec(request).map_err(|e| Error::text(e.to_string()))?;
     line.push(b'\n');
     let set = connection.set_read_timeout(Some(RESPONSE_TIMEOUT)).and_then(|()| connection.write_all(&line));
@@ -45,6 +45,18 @@ pub fn send_request(mut connection: UnixStream, request: &Request) -> Result<(Un
         // If the shim has just exited, the read below reports that.
         let _ = sys::pidfd(shim).and_then(|shim| sys::pidfd_signal(shim.as_fd(), libc::SIGCONT));
     }
+    Ok(())
+}
+
+/// Returns copies of the listening sockets that are mounted in the shim's pod.
+pub fn request_listeners(mut connection: UnixStream) -> Result<Vec<OwnedFd>> {
+    write_request(&mut connection, &Request::Listeners)?;
+    Ok(sys::fd_passing::receive(connection.as_fd(), &mut [0])?.1)
+}
+
+/// Sends one request and reads the response. Returns the connection for further use.
+pub fn send_request(mut connection: UnixStream, request: &Request) -> Result<(UnixStream, Response)> {
+    write_request(&mut connection, request)?;
     let answer = read_line(&mut connection).map_err(|error| Error::call("read from the shim", error))?;
     connection.set_read_timeout(None).map_err(|e| Error::call("send a request to the shim", e))?;
     let response =

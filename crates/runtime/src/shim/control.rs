@@ -26,6 +26,8 @@ pub enum Request {
     StopOne(Name, u64),
     /// Start a container that awaits its restart, as the pod's saved configuration now describes it.
     Restart(Name),
+    /// Pass the listening sockets that are mounted in the pod. They come with a space before the response.
+    Listeners,
     /// Attach to a container's program. After the response, the connection carries the frames of [`model::stream`] in both
     /// directions.
     Console {

@@ -11,6 +11,7 @@ pub(crate) mod control;
 mod event_loop;
 mod journal;
 mod log;
+mod mounted_sockets;
 mod start;
 mod start_order;
 
@@ -78,8 +79,9 @@ fn run(directory: &Path) -> u8 {
 
 /// Runs the shim, from starting the pod until its exit record is written.
 fn run_pod(task: &ShimTask) -> Result<()> {
-    let begun = detach().and_then(|signals| Ok((signals, Fence::start(task)?, listen(task)?)));
-    let (signals, fence, listener) = match begun {
+    let begun =
+        detach().and_then(|signals| Ok((signals, Fence::start(task)?, mounted_sockets::bind_all(&task.pod)?, listen(task)?)));
+    let (signals, fence, mounted_sockets, listener) = match begun {
         Ok(all) => all,
         Err(error) => {
             report_failure(&error.into());
@@ -92,6 +94,7 @@ fn run_pod(task: &ShimTask) -> Result<()> {
         Ok(pod) => {
             let mut event_loop = event_loop::EventLoop::new(task, pod, listener, signals);
             event_loop.fence = fence;
+            event_loop.mounted_sockets = mounted_sockets;
             report_start(&Started::Running(event_loop.run_until_ready()?));
             close_stdio()?;
             event_loop.run_until_exit()

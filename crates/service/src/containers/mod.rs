@@ -13,7 +13,9 @@ pub use selection::{ContainerRef, Selection};
 use crate::{agents::Agents, instances::SIGKILL, view};
 use admit::Actor;
 use api::{
-    ClusterState, Error, Kind, Result, Target, path,
+    ClusterState, Error, Kind, Result, Target,
+    object::{MetadataPatch, ObjectKind, ObjectRef},
+    path,
     report::Phase,
     spec::ContainerSpec,
     view::{ChangeSummary, ContainerDetail, ContainerRequest, ContainerView},
@@ -39,12 +41,24 @@ pub struct Containers {
 pub fn stage_create(txn: &mut Transaction, requested: &ContainerSpec) -> Result<ContainerSpec> {
     let state = txn.state();
     let here = txn.actor().server(&state);
-    let spec = admit::container::prepare_near(&state, requested, here.as_ref(), txn.now())?;
+    let mut requested = requested.clone();
+    txn.actor().confine_sockets(std::sync::Arc::make_mut(&mut requested.template));
+    let spec = admit::container::prepare_near(&state, &requested, here.as_ref(), txn.now())?;
     txn.note(format!("make container {}", spec.name));
     txn.notes(warnings::create_container(&state, &spec, here.as_ref()));
     txn.put(&spec)?;
     txn.require_placement(&spec.name);
     Ok(spec)
+}
+
+fn stage_request(txn: &mut Transaction, request: &ContainerRequest) -> Result<()> {
+    let spec = stage_create(txn, &request.spec)?;
+    if request.annotations.is_empty() {
+        return Ok(());
+    }
+    let annotations = request.annotations.iter().map(|(key, value)| (key.clone(), Some(value.clone()))).collect();
+    let patch = MetadataPatch { annotations, ..MetadataPatch::default() };
+    crate::objects::edit::stage_patch(txn, &ObjectRef::new(ObjectKind::Container, &spec.name), &patch)
 }
 
 /// Stages the removal of a standalone container. Without `force`, a running one is refused.
@@ -83,7 +97,7 @@ impl Containers {
     /// Creates a container, and waits until the planner has processed it.
     pub async fn create(&self, actor: &Actor, request: &ContainerRequest) -> Result<ChangeSummary> {
         self.prepare_create(&request.spec).await;
-        let changed = self.cluster.transact(actor, request.dry_run, |txn| stage_create(txn, &request.spec).map(drop)).await?;
+        let changed = self.cluster.transact(actor, request.dry_run, |txn| stage_request(txn, request)).await?;
         if !request.dry_run {
             self.cluster.wait_until_planned(&request.spec.name).await;
         }

@@ -16,6 +16,11 @@ pub fn stage_definition(txn: &mut Transaction, name: &Name, definition: &JobDefi
     if let (Some(count), Some(_), DefineMode::Apply) = (definition.count, plan::autoscale::rule_of(&state, name), mode) {
         txn.note(format!("the count {count} of job {name} has no effect, because its autoscaling rule sets the count"));
     }
+    let definition = &mut definition.clone();
+    // A job that the caller may not change must still compare as unchanged.
+    if state.jobs.get(name).is_none_or(|before| txn.actor().may_control(&before.template).is_ok()) {
+        txn.actor().confine_sockets(&mut definition.template);
+    }
     let spec = match admit::job::define(&state, DefineRequest { name, definition, mode }, txn.now())? {
         Defined::Unchanged => return find(&state, name).map(|spec| JobSpec::clone(spec)),
         Defined::New(NewJob { spec, homes }) => {

@@ -3,6 +3,7 @@
 mod census;
 mod definition;
 pub mod guard;
+mod put;
 mod rollout;
 mod runs;
 pub(crate) mod scaling;
@@ -16,6 +17,7 @@ pub use admit::job::DefineMode;
 pub(crate) use census::Census;
 pub use census::Listed;
 pub use definition::stage_definition;
+pub use put::PutJobRequest;
 pub use rollout::Rollout;
 pub use state::{StateChange, stage_replacement};
 pub use upgrade::stage_upgrade;
@@ -81,7 +83,9 @@ pub fn stage_create(txn: &mut Transaction, request: &JobRequest) -> Result<JobSp
 
 /// Stages a new job, which is validated against `state`.
 fn stage_from_state(txn: &mut Transaction, state: &ClusterState, request: &JobRequest) -> Result<JobSpec> {
-    let NewJob { spec, homes } = admit::job::prepare(state, request.clone(), txn.now())?;
+    let mut request = request.clone();
+    request.template.iter_mut().for_each(|template| txn.actor().confine_sockets(template));
+    let NewJob { spec, homes } = admit::job::prepare(state, request, txn.now())?;
     let size = if spec.placement.global { "on every server".to_owned() } else { format!("of {} instances", spec.count) };
     txn.note(format!("make job {} {size}", spec.name));
     txn.notes(warnings::create_job(state, &spec, &homes));

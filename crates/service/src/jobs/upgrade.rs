@@ -17,6 +17,8 @@ pub fn stage_upgrade(txn: &mut Transaction, name: &Name, request: &UpgradeReques
     let state = txn.state();
     authorise(txn.actor(), &state, name, request)?;
     let spec = find(&state, name)?;
+    let request = &mut request.clone();
+    request.edit.iter_mut().for_each(|edit| txn.actor().confine_sockets(&mut edit.to.template));
     let fresh = admit::job::upgrade(&state, spec, request, txn.now())?;
     txn.actor().may_control(&fresh.template)?;
     txn.note(format!("upgrade job {name} to revision {}", fresh.revision));

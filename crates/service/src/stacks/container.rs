@@ -42,6 +42,9 @@ pub(super) fn stage(txn: &mut Transaction, wanted: Wanted<'_>, keys: &Keys) -> R
         return Ok(txn.summary().iter().skip(first).map(SummaryLine::message).collect());
     };
     let mut wanted = with_earlier_choices(wanted.clone(), before);
+    if txn.actor().may_control(&before.template).is_ok() {
+        txn.actor().confine_sockets(&mut wanted.template);
+    }
     admit::image::resolve(&state, &mut wanted.template)?;
     admit::project::apply_default_limits(&state, name, &mut wanted.template);
     if is_same(wanted.clone(), before.definition(), keys) {

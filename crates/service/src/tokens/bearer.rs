@@ -41,10 +41,19 @@ pub(super) fn grant(state: &ClusterState, record: &BearerRecord, managers: &[Soc
     let mut addresses = request.addresses.clone();
     addresses.extend(managers.iter().copied().map(ApiAddress::from).filter(|own| !request.addresses.contains(own)));
     let link = Link { token: secret.clone(), addresses, authority }.reveal();
-    let hash = hash(&secret);
-    let mut token = Token { token: Some(secret), ..view(state, &hash, record, None) };
-    token.api = token.api.map(|api| ApiToken { link: Some(link), ..api });
-    Ok(NewToken { view: token, key: format!("{}{hash}", store_key::API_TOKENS), record: encode(record)? })
+    let mut new = with_hash(state, record, &hash(&secret))?;
+    new.view.token = Some(secret);
+    new.view.api = new.view.api.map(|api| ApiToken { link: Some(link), ..api });
+    Ok(new)
+}
+
+/// Returns a token that is stored under this hash, without a secret.
+pub(super) fn with_hash(state: &ClusterState, record: &BearerRecord, hash: &str) -> Result<NewToken> {
+    Ok(NewToken {
+        view: view(state, hash, record, None),
+        key: format!("{}{hash}", store_key::API_TOKENS),
+        record: encode(record)?,
+    })
 }
 
 /// Validates a grant, and fills in the default repositories of a deploy token.

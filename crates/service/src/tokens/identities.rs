@@ -24,6 +24,7 @@ pub struct Identities {
 /// The rights with which an instance has made requests, and the signal that closes those connections.
 struct Rights {
     server: Name,
+    audience: String,
     actor: Actor,
     ended: CancellationToken,
 }
@@ -96,7 +97,12 @@ impl Identities {
             return rights.ended.clone();
         }
         let ended = CancellationToken::new();
-        known.push(Rights { server: claims.server.clone(), actor: actor.clone(), ended: ended.clone() });
+        known.push(Rights {
+            server: claims.server.clone(),
+            audience: claims.aud.clone(),
+            actor: actor.clone(),
+            ended: ended.clone(),
+        });
         // The role may have been lowered since the request read it.
         self.cluster.changed().wake();
         ended
@@ -110,8 +116,9 @@ impl Identities {
         }
         let state = self.cluster.state();
         all.retain(|id, known| {
-            let holds =
-                |rights: &Rights| rules::instance(&state, &rights.server, *id).is_ok() && rights.actor.is_current(&state, now());
+            let holds = |rights: &Rights| {
+                rules::instance(&state, &rights.server, *id, &rights.audience).is_ok() && rights.actor.is_current(&state, now())
+            };
             known.iter().filter(|rights| !holds(rights)).for_each(|rights| rights.ended.cancel());
             known.retain(|rights| !rights.ended.is_cancelled());
             !known.is_empty()

@@ -2,6 +2,7 @@
 
 pub mod bearer;
 mod console;
+pub mod docker;
 pub mod first_boot;
 pub mod identities;
 pub mod join;
@@ -55,6 +56,9 @@ pub struct Grant {
     /// Make the API token's role `deploy:<name>` apply to the stack of that name instead of the job.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stack: bool,
+    /// Make the API token that of a TLS client of the Docker Engine API. It then has no secret and no link.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub docker: Option<docker::DockerKey>,
 }
 
 /// A token that has been generated and is not stored yet.
@@ -199,8 +203,12 @@ impl Tokens {
                 let (expires, stack) = (latest.unwrap_or(expires).min(expires), grant.stack);
                 let record =
                     BearerRecord { grant: bearer::admit(asked.clone())?, stack, expires, last_used: None, session: None };
+                if let Some(key) = &grant.docker {
+                    return bearer::with_hash(&state, &record, &self.docker_hash(key, &Actor::token(String::new(), asked))?);
+                }
                 bearer::grant(&state, &record, &[vec![address], others].concat(), authority)
             }
+            (None, _) if grant.docker.is_some() => Err(Error::usage("only an API token can be for a Docker client")),
             (Some(_), _) => Err(Error::usage("an API token takes neither uses nor registry: its role says what it may do")),
             (None, Some(access)) => registry::grant(access, grant.valid),
             (None, None) => join::grant(grant, address, others, authority),

@@ -59,8 +59,12 @@ impl TokenUsage {
     /// Authenticates an API token and records its use. The first use wakes `reconciler`, which then watches for the token's
     /// expiry or revocation.
     pub fn authenticate(&self, cached: &CachedState, secret: &str, reconciler: &Signal) -> Result<Bearer> {
+        self.authenticate_hash(cached, hash(secret), reconciler)
+    }
+
+    pub(super) fn authenticate_hash(&self, cached: &CachedState, hash: String, reconciler: &Signal) -> Result<Bearer> {
         let refused = |why: String| Error::not_allowed(why).hint("ask an administrator for a new one");
-        let (hash, now) = (hash(secret), Timestamp(base::env::now_millis()));
+        let now = Timestamp(base::env::now_millis());
         let record = cached.api_tokens.get(&hash).filter(|record| !record.is_code()).cloned();
         let record = record.ok_or_else(|| refused("the token is not an API token of this cluster, or was revoked".to_owned()))?;
         if now >= record.expires {

@@ -2,11 +2,13 @@
 
 pub mod authority;
 mod cluster_authority;
+pub(crate) mod docker_client;
 mod live;
 pub(crate) mod manager_mark;
 
 pub use authority::{Authority, Subject, signing_request};
 pub use cluster_authority::{AuthorityKeys, ClusterAuthority, SaveAuthorities};
+pub use docker_client::DockerClient;
 pub use live::{LiveIdentity, ToLiveIdentity};
 pub use manager_mark::ManagerMark;
 

@@ -27,7 +27,7 @@ pub use upgrade::{take_upgrade, upgrade};
 
 use crate::{
     connection::io::{Connection, HANDSHAKE_TIMEOUT, linger},
-    identity::{Identity, LiveIdentity, ManagerMark, Principal},
+    identity::{DockerClient, Identity, LiveIdentity, ManagerMark, Principal},
 };
 use axum::{Router, extract::ConnectInfo};
 use base::supervise::Scope;
@@ -193,7 +193,7 @@ where
 }
 
 /// Performs the server's TLS handshake, and returns the stream and the authenticated client.
-async fn accept_tls(stream: Connection, acceptor: &TlsAcceptor) -> io::Result<(Connection, Principal, Option<ManagerMark>)> {
+async fn accept_tls(stream: Connection, acceptor: &TlsAcceptor) -> io::Result<(Connection, Principal, Option<Mark>)> {
     let handshake = timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream).into_fallible());
     let stream = match handshake.await? {
         Ok(stream) => stream,
@@ -204,16 +204,26 @@ async fn accept_tls(stream: Connection, acceptor: &TlsAcceptor) -> io::Result<(C
         }
     };
     let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
+    // No CA has verified this certificate, so nothing else may be read from it.
+    if let Some(client) = certificate.and_then(|der| DockerClient::of(der)) {
+        return Ok((Box::new(stream), Principal::Anonymous, Some(Mark::Docker(client))));
+    }
     let principal =
         certificate.map_or(Ok(Principal::Anonymous), |der| Principal::from_certificate(der)).map_err(io::Error::other)?;
-    let mark = certificate.and_then(|der| ManagerMark::of(der));
+    let mark = certificate.and_then(|der| ManagerMark::of(der)).map(Mark::Manager);
     Ok((Box::new(stream), principal, mark))
+}
+
+/// What a client's certificate shows besides its principal.
+enum Mark {
+    Manager(ManagerMark),
+    Docker(DockerClient),
 }
 
 /// The client of one accepted connection.
 struct Caller {
     principal: Principal,
-    mark: Option<ManagerMark>,
+    mark: Option<Mark>,
     address: Option<SocketAddr>,
     permit: ConnectionPermit,
 }
@@ -253,8 +263,11 @@ impl Caller {
         let mut request = request.map(axum::body::Body::new);
         let extensions = request.extensions_mut();
         extensions.insert(self.principal.clone());
-        if let Some(mark) = self.mark {
-            extensions.insert(mark);
+        if let Some(Mark::Manager(mark)) = &self.mark {
+            extensions.insert(*mark);
+        }
+        if let Some(Mark::Docker(client)) = &self.mark {
+            extensions.insert(client.clone());
         }
         extensions.insert(Arc::clone(&self.permit));
         if let Some(address) = self.address {

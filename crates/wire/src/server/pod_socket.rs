@@ -25,7 +25,10 @@ use tokio::net::UnixListener;
 const CONNECTIONS_MAX: u32 = 64;
 
 /// A listening socket whose clients are anonymous.
-pub struct PodSocket(Box<dyn Acceptor>);
+pub struct PodSocket {
+    acceptor: Box<dyn Acceptor>,
+    connections_max: u32,
+}
 
 struct AnyUser(UnixListener);
 
@@ -42,7 +45,7 @@ impl PodSocket {
         fs::create_dir_all(directory)?;
         fs::set_permissions(directory, fs::Permissions::from_mode(0o755))?;
         if let Some(simulated) = simulation::with(|network| network.listen(Address::Unix(directory.join(name)))) {
-            return simulated.map(Self);
+            return simulated.map(|acceptor| Self { acceptor, connections_max: CONNECTIONS_MAX });
         }
         // The mode is set outside the directory, where no container can replace the file with a link.
         let new = directory.with_extension("new");
@@ -50,7 +53,13 @@ impl PodSocket {
         let listener = UnixListener::bind(&new)?;
         fs::set_permissions(&new, fs::Permissions::from_mode(0o666))?;
         fs::rename(&new, directory.join(name))?;
-        Ok(Self(Box::new(AnyUser(listener))))
+        Ok(Self { acceptor: Box::new(AnyUser(listener)), connections_max: CONNECTIONS_MAX })
+    }
+
+    /// Takes a socket that another process has bound.
+    pub fn adopt(listener: std::os::unix::net::UnixListener, connections_max: u32) -> io::Result<Self> {
+        listener.set_nonblocking(true)?;
+        Ok(Self { acceptor: Box::new(AnyUser(UnixListener::from_std(listener)?)), connections_max })
     }
 
     /// Serves the router until the scope stops.
@@ -62,10 +71,10 @@ impl PodSocket {
                 scope.clone(),
             )
         };
-        accept_up_to(CONNECTIONS_MAX, || self.accept(), &scope, handle).await
+        accept_up_to(self.connections_max, || self.accept(), &scope, handle).await
     }
 
     async fn accept(&self) -> io::Result<Connection> {
-        Ok(poll_fn(|cx| self.0.poll_accept(cx)).await?.0)
+        Ok(poll_fn(|cx| self.acceptor.poll_accept(cx)).await?.0)
     }
 }

@@ -141,6 +141,10 @@ const SETTINGS: &[Setting] = &[
     replaced!("cgroupns", pod.shared.cgroups),
     added!("env env-file", main.env, extend),
     Setting { set: add_mounts, ..replaced!("volume mount", main.mounts) },
+    Setting {
+        set: add_mounts,
+        ..whole("use-api-socket", |to, _| part!(main to).mounts.retain(|one| one.docker_access().is_none()))
+    },
     Setting { set: add_mounts, ..replaced!("volume mount", main.volumes) },
     Setting { set: add_mounts, ..replaced!("tmpfs", main.tuning.tmpfs) },
     Setting { set: add_files, ..whole("config", |to, _| remove_files(to, api::resource::Kind::Config)) },

@@ -59,10 +59,6 @@ impl CreateFlags {
         for from in &self.volumes_from {
             crate::command::run::links::volumes_from(client, from, &mut request.spec).await?;
         }
-        let mut mounts = request.spec.template.containers.iter().flat_map(|container| &container.mounts);
-        if mounts.any(|mount| mount.source.ends_with("/docker.sock") && !std::path::Path::new(&mount.source).exists()) {
-            message::note("there is no docker here: programs that use its socket cannot connect");
-        }
         Ok(request)
     }
 

@@ -103,12 +103,7 @@ fn mount(translator: &mut Translator, request: &Request, layout: &mut Layout) ->
             layout.memory.insert(request.target.clone(), options.clone());
             return Ok(());
         }
-        Origin::Server { path, .. } if path.ends_with("/docker.sock") => {
-            let message =
-                "Roost has no Docker API, so a service that mounts docker.sock starts only on a server that also runs Docker";
-            translator.report.note(request.at, message);
-            (path.clone(), false)
-        }
+        Origin::Server { path, .. } if path.ends_with("/docker.sock") => (path.clone(), false),
         Origin::Server { path, create } | Origin::Relative { path, create } => (path.clone(), *create),
         // A job's own anonymous volumes can neither be shared nor lie inside another mount, so this one gets a name.
         Origin::Anonymous => {

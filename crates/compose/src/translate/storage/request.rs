@@ -72,6 +72,11 @@ pub(super) fn all<'a>(translator: &mut Translator<'a>, entry: Entry<'a>) -> BTre
             }
         }
     }
+    if entry.service.use_api_socket {
+        let origin = Origin::Server { path: api::docker::SOCKET.to_owned(), create: false };
+        let socket = request(entry, origin, api::docker::DOCKER_SOCKETS[0], entry.at(&["use_api_socket"]));
+        found.entry(socket.target.clone()).or_insert(socket);
+    }
     found
 }
 

@@ -64,7 +64,7 @@ const SERVICE: &[(&str, Verdict)] = &[
     ("post_start", Refused("Roost runs no command after a start; use a service that depends on this one")),
     ("pre_stop", Refused("Roost runs no command before a stop; handle the stop signal instead")),
     ("provider", Refused("Roost runs no plug-ins of Docker Compose")),
-    ("use_api_socket", Refused("Roost has no Docker API")),
+    ("use_api_socket", Supported("It mounts the project's socket of the Docker API, without your registry logins.")),
 ];
 
 const BUILD: &[(&str, Verdict)] = &[

@@ -5,6 +5,7 @@ use admit::access::{self, Actor, Caller, Verb};
 use api::{
     ClusterState, Error, Name, Result, Timestamp,
     cluster::audit::AuditRecord,
+    identity::Claims,
     path,
     project::{self, ProjectScope},
 };
@@ -17,7 +18,7 @@ use axum::{
 use cluster::{CachedState, token_record::id};
 use service::tokens::usage::Bearer;
 use wire::{
-    identity::{ClusterAuthority, Principal},
+    identity::{ClusterAuthority, DockerClient, Principal},
     server::{ApiError, Breaker, Certificate, Json},
 };
 
@@ -32,10 +33,28 @@ enum Refusal {
     Denied(Error),
 }
 
+/// The accepted claims of an instance's token. They replace the token in the calls that the Docker API makes for a long request.
+#[derive(Clone)]
+pub struct VerifiedInstance(pub Claims);
+
+fn is_instance(request: &Request) -> bool {
+    request.headers().get(header::AUTHORIZATION).and_then(instance_token).is_some()
+}
+
+/// Returns the actor of a request that [`authorise`] would let proceed. A refusal is not recorded.
+pub async fn authorised_actor(api: &ApiState, request: &mut Request) -> Option<Actor> {
+    if is_instance(request) {
+        api.tokens.identities.load_key().await.ok()?;
+    }
+    identify(api, request).ok()?;
+    request.extensions_mut().remove()
+}
+
 /// The middleware that authenticates and authorises every request.
 pub async fn authorise(State(api): State<ApiState>, mut request: Request, next: Next) -> Response {
-    let is_instance = request.headers().get(header::AUTHORIZATION).and_then(instance_token).is_some();
-    if is_instance && let Err(error) = api.tokens.identities.load_key().await {
+    if is_instance(&request)
+        && let Err(error) = api.tokens.identities.load_key().await
+    {
         return ApiError(error).into_response();
     }
     match identify(&api, &mut request) {
@@ -60,6 +79,13 @@ fn identify(api: &ApiState, request: &mut Request) -> Result<(), Refusal> {
     if let Some(header) = header {
         let bearer = secret(&header).and_then(|secret| api.tokens.authenticate(secret));
         return admit_bearer(api, bearer.map_err(Refusal::Unknown)?, request).map_err(Refusal::Denied);
+    }
+    if let Some(client) = request.extensions().get::<DockerClient>() {
+        let bearer = api.tokens.authenticate_docker(client).map_err(Refusal::Unknown)?;
+        if request.headers().get(project::HEADER).is_none_or(|selected| selected != client.project.as_str()) {
+            return Err(Refusal::Denied(Error::not_allowed(format!("this certificate is only for project {}", client.project))));
+        }
+        return admit_bearer(api, bearer, request).map_err(Refusal::Denied);
     }
     let who = request.extensions().get::<Principal>().unwrap_or(&Principal::Anonymous);
     let refusal = if *who == Principal::Anonymous { Refusal::Unknown } else { Refusal::Denied };
@@ -136,13 +162,20 @@ fn instance_token(header: &HeaderValue) -> Option<&str> {
 }
 
 fn admit_instance(api: &ApiState, token: &str, request: &mut Request) -> Result<(), Refusal> {
-    let (credential, claims) = api.tokens.identities.authenticate(token).map_err(Refusal::Unknown)?;
+    let authenticated = match request.extensions_mut().remove() {
+        Some(VerifiedInstance(claims)) => {
+            admit::identity::current_credential(&api.cluster.state(), &claims).map(|own| (own, claims))
+        }
+        None => api.tokens.identities.authenticate(token),
+    };
+    let (credential, claims) = authenticated.map_err(Refusal::Unknown)?;
     let actor = admit_actor(&api.cluster.state(), &credential, request).map_err(Refusal::Denied)?;
     // A job that deletes itself or gives up its role must still receive the response.
     if let Some(breaker) = request.extensions().get::<Breaker>().filter(|_| request.method().as_str() != "DELETE") {
         breaker.arm(&api.tokens.identities.rights_ended(&claims, &actor));
     }
     request.extensions_mut().insert(Principal::Token(format!("instance-{}", claims.instance_id)));
+    request.extensions_mut().insert(VerifiedInstance(claims));
     Ok(())
 }
 

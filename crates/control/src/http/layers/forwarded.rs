@@ -7,9 +7,10 @@ use axum::{
 };
 use cluster::Cluster;
 use std::net::SocketAddr;
-use wire::identity::Principal;
+use wire::identity::{DockerClient, Principal};
 
-/// The value is the caller's address or `-`, and then `anonymous`, `user <name>`, `server <name> <fingerprint>` or `root`.
+/// The value is the caller's address or `-`, and then `anonymous`, `user <name>`, `server <name> <fingerprint>`,
+/// `docker <project> <fingerprint>` or `root`.
 pub const HEADER: HeaderName = HeaderName::from_static("roost-caller");
 /// The `Host` header as the caller sent it.
 const ORIGINAL_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
@@ -21,13 +22,21 @@ pub fn record_caller(request: &mut Request) -> Result<()> {
         Some(Principal::Root) => "root".to_owned(),
         Some(Principal::Server { name, fingerprint }) => format!("server {name} {fingerprint}"),
         Some(Principal::User(name)) => format!("user {name}"),
-        Some(Principal::Token(_) | Principal::Anonymous) | None => "anonymous".to_owned(),
+        Some(Principal::Token(_) | Principal::Anonymous) | None => match request.extensions().get::<DockerClient>() {
+            Some(DockerClient { project, fingerprint }) => format!("docker {project} {fingerprint}"),
+            None => "anonymous".to_owned(),
+        },
     };
     rename(request, header::HOST, ORIGINAL_HOST);
     // A proxy drops the headers that `Connection` lists, and without this one the request would have the follower's own rights.
     request.headers_mut().remove(header::CONNECTION);
     request.headers_mut().insert(HEADER, HeaderValue::try_from(format!("{address} {who}")).map_err(|_| invalid())?);
     Ok(())
+}
+
+/// Whether the header, which has not been checked yet, names a [`DockerClient`].
+pub fn names_docker_client(request: &Request) -> bool {
+    request.headers().get(HEADER).and_then(|value| value.to_str().ok()?.split(' ').nth(1)) == Some("docker")
 }
 
 /// Replaces a follower with the caller that it names. Root on a follower counts as that server, as on any other.
@@ -42,13 +51,18 @@ pub fn restore_caller(cluster: &Cluster, request: &mut Request) -> Result<()> {
     let (address, who) = value.to_str().ok().and_then(|text| text.split_once(' ')).ok_or_else(invalid)?;
     rename(request, ORIGINAL_HOST, header::HOST);
     let extensions = request.extensions_mut();
-    extensions.insert(match who.split(' ').collect::<Vec<_>>()[..] {
+    let principal = match who.split(' ').collect::<Vec<_>>()[..] {
         ["root"] => follower,
         ["server", name, fingerprint] => Principal::Server { name: name.parse()?, fingerprint: fingerprint.to_owned() },
         ["user", name] => Principal::User(name.parse()?),
         ["anonymous"] => Principal::Anonymous,
+        ["docker", project, fingerprint] => {
+            extensions.insert(DockerClient { project: project.parse()?, fingerprint: fingerprint.to_owned() });
+            Principal::Anonymous
+        }
         _ => return Err(invalid()),
-    });
+    };
+    extensions.insert(principal);
     if let Ok(address) = address.parse::<SocketAddr>() {
         extensions.insert(ConnectInfo(address));
     }

@@ -26,7 +26,7 @@ use std::{
     time::Duration,
 };
 use wire::{
-    identity::Principal,
+    identity::{DockerClient, Principal},
     server::{ApiError, Json},
 };
 
@@ -109,7 +109,8 @@ impl Exchange {
             path: recorded_path(route),
             ..AuditRecord::default()
         };
-        let has_credentials = has_header || access::is_open_path(route) || access::is_join_path(route);
+        let has_key = request.extensions().get::<DockerClient>().is_some();
+        let has_credentials = has_header || has_key || access::is_open_path(route) || access::is_join_path(route);
         Self {
             recorder,
             request: Arc::new(OpenRequest::new(received)),

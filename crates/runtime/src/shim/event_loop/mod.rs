@@ -98,6 +98,8 @@ pub struct EventLoop<'a> {
     booting: Option<Instant>,
     /// The timer that kills the pod when the lease of one of its volumes expires.
     pub fence: Option<Fence>,
+    /// The listening sockets that are mounted in the pod. The agent accepts their connections.
+    pub mounted_sockets: Vec<UnixListener>,
 }
 
 impl<'a> EventLoop<'a> {
@@ -120,6 +122,7 @@ impl<'a> EventLoop<'a> {
             interrupted: false,
             booting: None,
             fence: None,
+            mounted_sockets: Vec::new(),
         };
         new.register_outputs();
         new

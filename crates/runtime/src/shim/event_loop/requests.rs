@@ -7,7 +7,10 @@ use crate::shim::{
 };
 use model::{Name, stream::FrameKind};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use std::{os::fd::AsFd as _, time::Duration};
+use std::{
+    os::fd::{AsFd as _, AsRawFd},
+    time::Duration,
+};
 
 /// Maximum number of simultaneous connections, from agents and consoles together.
 const CLIENTS_MAX: usize = 32;
@@ -98,6 +101,10 @@ impl EventLoop<'_> {
             Request::Stop(millis) => self.stop(Duration::from_millis(*millis)),
             Request::StopOne(container, millis) => self.stop_one(self.find(Some(container))?, Duration::from_millis(*millis)),
             Request::Restart(container) => self.restart(self.find(Some(container))?)?,
+            Request::Listeners => {
+                let sockets: Vec<_> = self.mounted_sockets.iter().map(AsRawFd::as_raw_fd).collect();
+                crate::sys::fd_passing::send(self.clients[client].as_fd(), b" ", &sockets).map_err(|error| error.to_string())?;
+            }
             Request::Console { container, whole } => {
                 let container = self.find(container.as_ref())?;
                 return self.open_console(client, container, *whole).map(Response::Opened);

@@ -1,8 +1,9 @@
 //! TLS 1.3 within the cluster: the trust configuration, and readable errors for failed handshakes.
 
 mod chain;
+mod clients;
 
-use crate::identity::{Identity, LiveIdentity, Principal, ToLiveIdentity, certificates};
+use crate::identity::{Identity, LiveIdentity, Principal, ToLiveIdentity, certificates, docker_client};
 use base::env;
 use model::{Error, Name, Result, Timestamp};
 use rustls::{
@@ -132,13 +133,15 @@ pub(crate) fn server_config(identity: &Identity, lineage: &str) -> Result<Arc<Se
     former.retain(|one| !trusted.contains(one));
     let sent = [vec![identity.certificate_der()?], trusted.clone(), former].concat();
     let verifier = WebPkiClientVerifier::builder_with_provider(roots(trusted)?, provider())
+        // Go sends a certificate only if the server names its issuer.
+        .add_root_hint_subjects([docker_client::ISSUER.to_vec().into()])
         .allow_unauthenticated()
         .build()
         .map_err(|e| Error::failed(format!("cannot use the authority's certificate: {e}")))?;
     let mut config = ServerConfig::builder_with_details(provider(), Arc::new(Clock))
         .with_protocol_versions(&[&TLS13])
         .map_err(|e| Error::failed(format!("cannot speak TLS 1.3: {e}")))?
-        .with_client_cert_verifier(verifier)
+        .with_client_cert_verifier(Arc::new(clients::WithDockerClients(verifier)))
         .with_single_cert(sent, identity.key_der()?)
         .map_err(|e| Error::failed(format!("the certificate does not match the key: {e}")))?;
     // A resumed session would skip verifying the client's certificate, which may have expired since.

@@ -14,6 +14,7 @@ use wire::client::Client;
 pub enum Api {
     Roost,
     Kubernetes,
+    Docker,
     Registry,
     Discovery,
     Console,
@@ -101,15 +102,16 @@ impl Caller {
                 _ => head.header("authorization", format!("Bearer {}", self.token)).header(api::project::HEADER, self.project),
             };
             let (server, head) = match request.api {
-                Api::Roost | Api::Discovery => (&self.manager, head),
+                Api::Roost | Api::Docker | Api::Discovery => (&self.manager, head),
                 Api::Kubernetes if request.method != "PATCH" => (&self.manager, head),
                 Api::Kubernetes => (&self.manager, head.header("content-type", "application/merge-patch+json")),
                 Api::Registry => (&self.registry, head.header("content-type", "application/vnd.oci.image.manifest.v1+json")),
                 Api::Console => (&self.console, head),
             };
             let response = exchange(server, head, request.body.clone());
-            // The console shows the API's refusal within a page.
-            let shows_limit = request.api == Api::Console && response.body().contains("has sent too many requests");
+            // The console shows the API's refusal within a page, and the Docker API gives it another status.
+            let shows_limit =
+                matches!(request.api, Api::Console | Api::Docker) && response.body().contains("has sent too many requests");
             if response.status().as_u16() != 429 && !shows_limit {
                 return (response.status().as_u16(), response.into_body());
             }

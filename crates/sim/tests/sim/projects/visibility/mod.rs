@@ -22,6 +22,7 @@ fn expected(caller: &Caller, api: Api) -> Vec<String> {
         ("deployer" | "owner", Api::Registry | Api::Discovery) => vec![own, value],
         ("deployer" | "owner", _) => vec![own, log, value],
         (_, Api::Discovery) => Vec::new(),
+        ("auditor", Api::Docker) => vec![own],
         ("auditor", _) | ("metrics", Api::Roost) => vec![mark("default"), mark("shop")],
         ("deploy" | "stack", Api::Roost) => vec![own],
         ("metrics" | "deploy" | "stack", _) => Vec::new(),
@@ -88,6 +89,7 @@ fn assert_no_leaks(project: &'static str, roles: &'static [&str]) {
         found.extend(refused.filter(|id| !accepted.contains(id)).map(|id| format!("the preview of {id} is never accepted")));
         all.extend([changes, previews, requests::roost(lab, &revision), requests::kubernetes(lab)].concat());
         all.extend([requests::registry(lab), requests::manifests(lab), requests::discovery(lab)].concat());
+        all.extend(requests::docker(lab, project));
         for &role in roles {
             let caller = (role != owner.role).then(|| Caller::new(lab, project, role));
             found.extend(leaks(caller.as_ref().unwrap_or(&owner), &all));

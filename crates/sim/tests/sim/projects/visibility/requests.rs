@@ -97,6 +97,7 @@ pub fn changes(project: &str) -> Vec<Request> {
         ("POST", "containers/@-container/clone", json!({"name": "copy"})),
         ("POST", "containers/@-container/transfer", json!({})),
         ("PATCH", "objects/job/@-job", json!({"labels": {"a": "new"}})),
+        ("PUT", "jobs/@-job", json!({"definition": job("@-job")["spec"]})),
         ("PUT", "configs/@-config", json!({"text": "new"})),
         ("PUT", "stacks/@-stack", json!({"objects": [job("@-member")]})),
         ("PUT", "stacks/@-stack", json!({"objects": [job("new")]})),
@@ -183,4 +184,33 @@ pub fn discovery(lab: &Lab) -> Vec<Request> {
     let shop = get(lab, "/v1/projects/shop")["id"].to_string();
     let feeds = ["0", shop.as_str()].map(|id| api::resource::endpoint::PROJECT_ROUTE.replace("{project}", id));
     feeds.into_iter().chain([api::path::DISCOVERY.to_owned()]).map(|path| Api::Discovery.request("GET", path)).collect()
+}
+
+/// Returns requests for the routes of the Docker API, by name and by the other project's ids. That API has no dry runs, so changes
+/// name only objects that `project` lacks.
+pub fn docker(lab: &Lab, project: &str) -> Vec<Request> {
+    const QUERY: &str = "all=1&stdout=1&stderr=1&stream=0&one-shot=1&path=/&since=1";
+    let other = lab.cluster.root.in_project(Some(&if project == "shop" { "default" } else { "shop" }.parse().unwrap()));
+    let mut all = Vec::new();
+    for route in dockerapi::routes().filter(|route| route.is_served()) {
+        let (method, pattern) = route.pattern.split_once(' ').unwrap();
+        let mut add = |path: String| all.push(Api::Docker.request(method, format!("{}{path}?{QUERY}", api::docker::PATH)));
+        let Some((before, rest)) = pattern.split_once('{') else {
+            if method == "GET" {
+                add(pattern.to_owned());
+            }
+            continue;
+        };
+        let (plural, after) = (before.trim_matches('/'), rest.split_once('}').unwrap().1);
+        let ends = suffixes(&format!("/v1/{}", plural.replace("services", "jobs")));
+        let misspelling = if method == "GET" { "" } else { "x" };
+        let names = ends.iter().map(|end| format!("@-{}{misspelling}", end.replace("%2F", "-")));
+        let list = if ["containers", "images"].contains(&plural) { "/json?all=1" } else { "" };
+        let rows: Vec<Value> = block_on(other.get(&format!("{}/{plural}{list}", api::docker::PATH))).unwrap_or_default();
+        // Images with the same content have the same id in both projects.
+        let marked = rows.iter().filter(|row| row.to_string().contains("zq") && (method == "GET" || plural != "images"));
+        let ids = marked.filter_map(|row| row["Id"].as_str().or(row["ID"].as_str())).take(2).map(str::to_owned);
+        names.chain(ids).for_each(|target| add(format!("{before}{target}{after}")));
+    }
+    all
 }
