@@ -31,6 +31,8 @@ def before_call(context, case, kwargs):
     # A random container could be privileged and mount files of this machine, and a random count could fill it.
     if isinstance(case.body, dict) and case.path.endswith(("/containers", "/jobs", "/scale")):
         case.body["dry_run"] = True
+    if case.method == "PUT" and case.path.startswith("/v1/jobs/"):
+        case.query["dry_run"] = "true"
     # These name directories, and a sandbox shares those of this machine.
     if case.method == "PUT" and case.path.startswith(("/v1/shares", "/v1/pools", "/v1/backups")):
         case.query["dry_run"] = "true"

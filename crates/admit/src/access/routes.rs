@@ -51,7 +51,7 @@ const PROJECT_ROUTES: &[Row] = &[
     ("GET", "/v1/images/*/history|export", Verb::Secrets),
     ("POST", "/v1/registry/login", Verb::Deploy),
     ("GET", "/v1/apps/*", Verb::Secrets),
-    ("PUT", "/v1/apps|stacks/*", Verb::Deploy),
+    ("PUT", "/v1/apps|jobs|stacks/*", Verb::Deploy),
     ("POST|DELETE", "/v1/apps/*/get|install", Verb::Deploy),
     ("POST", "/v1/stacks/*/power", Verb::Operate),
     ("POST", "/v1/stacks/*/undo|confirm|push", Verb::Deploy),

@@ -20,7 +20,7 @@ use axum::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 use service::{
-    jobs::{Jobs, Listed, StateChange},
+    jobs::{Jobs, Listed, PutJobRequest, StateChange},
     scoped::{ScopedCluster, ScopedState},
     updates::Interest,
 };
@@ -57,7 +57,7 @@ pub fn routes() -> Router<ApiState> {
     let one = format!("{}/{{name}}", path::JOBS);
     Router::new()
         .route(path::JOBS, get(list).post(create))
-        .route(&one, get(show).delete(delete))
+        .route(&one, get(show).put(put).delete(delete))
         .route(&format!("{one}/scale"), post(scale))
         .route(&format!("{one}/upgrade"), post(upgrade))
         .route(&format!("{one}/start-empty/{{slot}}"), post(start_empty))
@@ -127,6 +127,15 @@ async fn create(
 ) -> JsonResult<JobCreated> {
     query.merge_into(&mut request.dry_run);
     Ok(Json(jobs.create(&actor, &request).await?))
+}
+
+async fn put(
+    Acting { subject: jobs, actor }: Acting<Jobs>,
+    Named(name): Named<Name>,
+    Query(query): Query<DryRun>,
+    NamedBody(request): NamedBody<PutJobRequest>,
+) -> JsonResult<ChangeSummary> {
+    Ok(Json(jobs.put(&actor, &name, &request, query.dry_run).await?))
 }
 
 async fn scale(

@@ -34,6 +34,12 @@ pub const SPECS: &[(&str, &str)] = &[
     ("sites", r#"{"backend": "job:theirs:80"}"#),
 ];
 
+/// The body that puts a job. [`fill`] creates its job with the command line.
+const JOB: (&str, &str) = (
+    "jobs",
+    r#"{"definition": {"template": {"containers": [{"name": "main", "image": {"name": "tiny"}, "command": ["/bin/true"]}]}}}"#,
+);
+
 /// Valid bodies by the end of the route, where `{}` is not one.
 const BODIES: &[(&str, &str)] = &[
     ("/address", r#"{"address": "10.0.1.77"}"#),
@@ -149,7 +155,7 @@ impl Request {
         let by_end = |table: &[(&str, &'static str)]| table.iter().find(|row| pattern.ends_with(row.0)).map(|row| row.1);
         let route = pattern.replace("{kind}", "job").replace("{slot}", "1").replace("snapshots/{name}", "snapshots/first");
         let parts: Vec<_> = route.split('/').map(|part| if part.starts_with('{') { name } else { part }).collect();
-        let spec = SPECS.iter().find(|row| method == "put" && row.0 == parts[2]);
+        let spec = SPECS.iter().chain([&JOB]).find(|row| method == "put" && row.0 == parts[2]);
         let body = match (method, spec) {
             ("get" | "delete", _) => String::new(),
             _ if pattern.ends_with("/git") => r#"{"branch": "live"}"#.to_owned(),
