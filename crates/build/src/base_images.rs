@@ -14,10 +14,13 @@ use driver::{
 use model::{
     Timestamp,
     collections::CollectMap as _,
-    image::{LocalImage, Platform, build::BuildRequest, registry::external},
-    view::PullRequest,
+    image::{ImageProgress, LocalImage, Platform, build::BuildRequest, registry::external},
+    view::{BootstrapRequest, PullRequest},
 };
 use std::collections::BTreeMap;
+
+/// The length of the shortest text that counts as an image's id.
+const SHORTEST_ID: usize = "sha256:".len() + 12;
 
 /// A base image that is stored on this server.
 #[derive(Clone, Debug)]
@@ -79,22 +82,44 @@ impl Bases {
 
 impl ImageResolver<'_> {
     fn resolve(&self, name: &str) -> driver::Result<LocalImage> {
-        let reusable: Option<Vec<String>> = self.request.project.map(|_| self.request.images.values().cloned().collect());
-        let is_visible = |digest: &&str| reusable.as_ref().is_none_or(|all| all.iter().any(|known| known == digest));
+        if !self.request.pull || BootstrapRequest::for_image(name).is_some() {
+            return self.find(name)?.map_or_else(|| self.pull(name), Ok);
+        }
+        self.pull(name).or_else(|error| {
+            let line = format!("using the existing image {name}: {}", error.message);
+            let image = self.find(name)?.ok_or(error)?;
+            (self.progress)(ImageProgress::Output { number: 1, line });
+            Ok(image)
+        })
+    }
+
+    /// Returns the digest of the cluster's image with this name. Docker's clients may also write an id, or Docker Hub's prefix.
+    fn cluster_digest(&self, name: &str) -> Option<&String> {
+        let images = &self.request.images;
+        let short = ["docker.io/library/", "docker.io/", "library/"].iter().find_map(|prefix| name.strip_prefix(prefix));
+        let id = format!("sha256:{}", name.trim_start_matches("sha256:").trim_end_matches(":latest"));
+        let by_id = || images.values().find(|digest| id.len() >= SHORTEST_ID && digest.starts_with(&id));
+        let alias = || short.and_then(|short| images.get(short)).or_else(by_id).filter(|_| self.request.docker_context);
+        images.get(name).or_else(alias)
+    }
+
+    /// Returns the cluster's image, or one that an earlier build has pulled.
+    fn find(&self, name: &str) -> driver::Result<Option<LocalImage>> {
+        if let Some(digest) = self.cluster_digest(name) {
+            return self.drivers.images.ensure(digest, self.source, self.progress).map(Some);
+        }
+        let is_visible =
+            |digest: &&str| self.request.project.is_none() || self.request.images.values().any(|known| known == digest);
         let pinned = name.split_once('@').map(|(_, digest)| digest).filter(is_visible);
-        if let Some(digest) = self.request.images.get(name).map(String::as_str) {
-            return self.drivers.images.ensure(digest, self.source, self.progress);
-        }
         if let Some(image) = pinned.map(|digest| self.drivers.images.find(digest)).transpose()?.flatten() {
-            return Ok(image);
+            return Ok(Some(image));
         }
-        let noted = request_key(self.request, &["base", name]);
-        if !self.request.no_cache
-            && let Some(entry) = self.cache.get(&noted)
-            && let Some(image) = self.drivers.images.find(&entry.image)?
-        {
-            return Ok(image);
-        }
+        let noted = self.cache.get(&request_key(self.request, &["base", name])).filter(|_| !self.request.no_cache);
+        noted.map_or(Ok(None), |entry| self.drivers.images.find(&entry.image))
+    }
+
+    fn pull(&self, name: &str) -> driver::Result<LocalImage> {
+        let reusable = self.request.project.map(|_| self.request.images.values().cloned().collect());
         let (way, login) = (self.request.registries.for_image(name), self.request.logins.get(external::registry_of_image(name)));
         let request = PullRequest {
             connection: way.connection(self.request.egress.clone()),
@@ -106,7 +131,7 @@ impl ImageResolver<'_> {
         };
         let image = self.drivers.images.pull(&request, self.progress)?;
         let created = Timestamp(base::env::now_millis());
-        self.cache.put(&noted, &Entry { image: image.digest.clone(), created });
+        self.cache.put(&request_key(self.request, &["base", name]), &Entry { image: image.digest.clone(), created });
         Ok(image)
     }
 }

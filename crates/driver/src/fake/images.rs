@@ -241,6 +241,7 @@ impl Content for FakeImages {
     fn history(&self, digest: &str) -> Result<Vec<HistoryEntry>> {
         self.faults.enter("history", digest)?;
         Ok(vec![HistoryEntry {
+            layer: None,
             line: HistoryLine { created_by: "a fake".to_owned(), ..HistoryLine::default() },
             ..HistoryEntry::default()
         }])

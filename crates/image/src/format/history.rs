@@ -18,6 +18,14 @@ use serde::Deserialize;
 struct ConfigHistory {
     #[serde(default, deserialize_with = "nullable")]
     history: Vec<Line>,
+    #[serde(default)]
+    rootfs: RootFs,
+}
+
+#[derive(Default, Deserialize)]
+struct RootFs {
+    #[serde(default, deserialize_with = "nullable")]
+    diff_ids: Vec<String>,
 }
 
 #[derive(Default, Deserialize)]
@@ -37,22 +45,23 @@ pub fn history(store: &ContentStore, digest: &Digest) -> Result<Vec<HistoryEntry
     let what = "the image";
     let manifest = Document::parse(&store.read(digest, MAX_MANIFEST)?, what)?.manifest(what)?;
     let config: ConfigHistory = manifest::parse(&store.read(&manifest.config.digest, MAX_CONFIG)?, "its configuration")?;
-    let sizes = manifest.layers.iter().map(|layer| layer.size);
-    Ok(steps(config.history, sizes))
+    let mut diff_ids = config.rootfs.diff_ids.into_iter();
+    Ok(steps(config.history, manifest.layers.iter().map(|layer| (layer.size, diff_ids.next()))))
 }
 
-/// Pairs each history line with the size of its layer, newest first. A layer without a history line gets an empty entry.
-fn steps(lines: Vec<Line>, mut sizes: impl Iterator<Item = u64>) -> Vec<HistoryEntry> {
-    let entry = |line: Line, size| HistoryEntry {
+/// Pairs each history line with the size and digest of its layer, newest first. A layer without a history line gets an empty entry.
+fn steps(lines: Vec<Line>, mut layers: impl Iterator<Item = (u64, Option<String>)>) -> Vec<HistoryEntry> {
+    let entry = |line: Line, (size, layer)| HistoryEntry {
         line: HistoryLine { created: Timestamp::parse(&line.created), created_by: line.created_by, comment: line.comment },
         size: Bytes(size),
+        layer,
     };
     let mut steps: Vec<HistoryEntry> = Vec::new();
     for line in lines {
-        let size = if line.empty_layer { 0 } else { sizes.next().unwrap_or_default() };
-        steps.push(entry(line, size));
+        let layer = if line.empty_layer { (0, None) } else { layers.next().unwrap_or_default() };
+        steps.push(entry(line, layer));
     }
-    steps.extend(sizes.map(|size| entry(Line::default(), size)));
+    steps.extend(layers.map(|layer| entry(Line::default(), layer)));
     steps.reverse();
     steps
 }
@@ -60,6 +69,10 @@ fn steps(lines: Vec<Line>, mut sizes: impl Iterator<Item = u64>) -> Vec<HistoryE
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn layers(sizes: &[u64]) -> impl Iterator<Item = (u64, Option<String>)> {
+        sizes.iter().map(|size| (*size, Some(format!("sha256:{size}"))))
+    }
 
     #[test]
     fn layers_belong_to_the_steps_that_made_them() {
@@ -69,10 +82,11 @@ mod tests {
         let seen =
             |steps: Vec<HistoryEntry>| -> Vec<_> { steps.into_iter().map(|one| (one.line.created_by, one.size.0)).collect() };
         let named = |names: &[(&str, u64)]| -> Vec<_> { names.iter().map(|(name, size)| ((*name).to_owned(), *size)).collect() };
-        assert_eq!(seen(steps(told(lines), [5, 7].into_iter())), named(&[("RUN", 7), ("ENV", 0), ("ADD", 5)]));
-        assert_eq!(seen(steps(told(lines), [5, 7, 9].into_iter())), named(&[("", 9), ("RUN", 7), ("ENV", 0), ("ADD", 5)]));
-        assert_eq!(seen(steps(told(r#"{"history": null}"#), [5].into_iter())), named(&[("", 5)]));
-        let first = steps(told(lines), [5, 7].into_iter()).pop().unwrap();
+        assert_eq!(seen(steps(told(lines), layers(&[5, 7]))), named(&[("RUN", 7), ("ENV", 0), ("ADD", 5)]));
+        assert_eq!(seen(steps(told(lines), layers(&[5, 7, 9]))), named(&[("", 9), ("RUN", 7), ("ENV", 0), ("ADD", 5)]));
+        assert_eq!(seen(steps(told(r#"{"history": null}"#), layers(&[5]))), named(&[("", 5)]));
+        let first = steps(told(lines), layers(&[5, 7])).pop().unwrap();
+        assert_eq!(first.layer.as_deref(), Some("sha256:5"));
         assert_eq!(first.line.created.unwrap().to_string(), "2026-01-02T03:04:05.000Z");
     }
 }

@@ -32,6 +32,13 @@ pub struct BuildRequest {
     pub file: String,
     /// The content of the build file.
     pub text: String,
+    /// Whether the context is as Docker's clients send it: an archive of its own, which may be compressed and has no `context/`
+    /// prefix. `file` is then a path in it, and `text` is not used.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub docker_context: bool,
+    /// Pulls the base images again. If a pull fails, an existing image is used.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub pull: bool,
     /// The stage to build; the last when absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<String>,

@@ -214,6 +214,9 @@ pub struct HistoryEntry {
     pub line: HistoryLine,
     /// The stored size of the step's layer. Zero if the step changed no files.
     pub size: Bytes,
+    /// The digest of the step's uncompressed layer. Absent if the step changed no files.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub layer: Option<String>,
 }
 
 /// The maximum length of an image name, including tag and digest.

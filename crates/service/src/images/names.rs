@@ -76,6 +76,14 @@ impl Images {
         self.delete(actor, &record, dry_run).await
     }
 
+    /// Fails if a container, job or database of the image's project needs its content, under any name.
+    pub fn check_unused(&self, name: &str) -> Result<()> {
+        let state = self.cluster.state();
+        let record = admit::image::find(&state, name)?;
+        let user = admit::image::needed_in(&state, ProjectScope::One(ProjectId::of(name)), &record.digest);
+        user.map_or(Ok(()), |user| Err(Error::conflict(format!("image {} is used by {user}", record.name))))
+    }
+
     /// Deletes an image, unless a container, job or database needs it.
     pub async fn delete(&self, actor: &Actor, record: &ImageRecord, dry_run: bool) -> Result<ChangeSummary> {
         if !actor.scope.contains(&record.name) {

@@ -45,6 +45,8 @@ impl ObjectNames for BuildRequest {
             name,
             file: _,
             text: _,
+            docker_context: _,
+            pull: _,
             target: _,
             build_args: _,
             labels: _,

@@ -187,21 +187,9 @@ async fn request_image<B: Serialize + Sync>(
     image::wait_for_image(image::resumed(client, client.post_lines(path, body).await?), name).await
 }
 
-/// The Dockerfile instructions that `--change` accepts. They change an image's configuration, not its files.
-const CONFIG_INSTRUCTIONS: [&str; 8] = ["CMD", "ENTRYPOINT", "ENV", "EXPOSE", "LABEL", "USER", "VOLUME", "WORKDIR"];
-
 /// Runs `roost commit`.
 pub async fn commit(client: &Client, args: CommitArgs) -> Result<u8> {
-    let is_change = |text: &String| {
-        let word = text.split_whitespace().next().unwrap_or_default().to_uppercase();
-        CONFIG_INSTRUCTIONS.contains(&word.as_str()) && !text.trim().contains('\n')
-    };
-    if let Some(wrong) = args.changes.iter().find(|text| !is_change(text)) {
-        return Err(Error::usage(format!(
-            "{wrong:?} cannot be changed here: use one line that begins with {}",
-            CONFIG_INSTRUCTIONS.join(", ")
-        )));
-    }
+    args.changes.iter().try_for_each(|text| dockermap::image::changes::check_instruction(text))?;
     let path = format!("{}/commit", container_path(&args.target));
     let author = args.author.iter().map(|name| format!("LABEL org.opencontainers.image.authors={name:?}"));
     let changes: Vec<String> = author.chain(args.changes).collect();

@@ -1,6 +1,6 @@
 //! `--all-tags`: pulls or pushes every tag of a repository, one after the other.
 
-use super::{PullArgs, PushArgs, follow, list, pull_one, resolve_login, wait_for_outcome};
+use super::{PullArgs, PushArgs, follow, pull_one, resolve_login, wait_for_outcome};
 use crate::{client::change::print_planned_action, output};
 use api::{
     Error, Result,
@@ -8,6 +8,7 @@ use api::{
     path,
     view::{PullRequest, PushRequest},
 };
+use dockermap::image::reference::split_tag;
 use http::Method;
 use wire::client::Client;
 
@@ -17,7 +18,7 @@ fn unexpected_tag_error() -> Error {
 
 /// Runs `roost image pull --all-tags`.
 pub async fn pull(client: &Client, args: PullArgs) -> Result<u8> {
-    if !list::split_tag(&args.image).1.is_empty() {
+    if !split_tag(&args.image).1.is_empty() {
         return Err(unexpected_tag_error());
     }
     let (server, insecure, login) = (args.server, args.registry.insecure, resolve_login(args.registry.user, &args.image).await?);
@@ -35,14 +36,14 @@ pub async fn pull(client: &Client, args: PullArgs) -> Result<u8> {
 
 /// Runs `roost image push --all-tags`.
 pub async fn push(client: &Client, args: PushArgs) -> Result<u8> {
-    let (repository, tag) = list::split_tag(&args.image);
+    let (repository, tag) = split_tag(&args.image);
     let to = args.to.as_deref().unwrap_or(repository);
-    if !tag.is_empty() || !list::split_tag(to).1.is_empty() {
+    if !tag.is_empty() || !split_tag(to).1.is_empty() {
         return Err(unexpected_tag_error());
     }
     let full = api::image::normalise(repository)?;
     let there: Vec<ImageRecord> = client.get(path::IMAGES).await?;
-    let of_it = |image: &&ImageRecord| !image.is_internal() && list::split_tag(&image.name).0 == list::split_tag(&full).0;
+    let of_it = |image: &&ImageRecord| !image.is_internal() && split_tag(&image.name).0 == split_tag(&full).0;
     let all: Vec<&ImageRecord> = there.iter().filter(of_it).collect();
     if all.is_empty() {
         return Err(Error::not_found(format!("no image {repository} of any tag in this cluster")).hint("see: roost image list"));
@@ -55,7 +56,7 @@ pub async fn push(client: &Client, args: PushArgs) -> Result<u8> {
         if args.quiet.platform.is_some() {
             args.quiet.check_platform(image)?;
         }
-        let to = format!("{to}:{}", list::split_tag(&image.name).1);
+        let to = format!("{to}:{}", split_tag(&image.name).1);
         let request =
             PushRequest { image: image.name.clone(), to: to.clone(), insecure, login: login.clone(), ..PushRequest::default() };
         let lines = super::start_operation(client, "push", &request).await?;

@@ -1,12 +1,16 @@
 //! `roost image list`, with the flags of `docker images`.
 
 use crate::{
-    docker::{filter, state},
     output::{self, Column, ListArgs, column, go_template::Template, wide},
     parser::values::PairArg,
 };
 use api::{Bytes, Result, Timestamp, image::ImageRecord, object::WithMetadata, path};
 use clap::Args;
+use dockermap::{
+    container::state,
+    filter,
+    image::reference::{matches_pattern, split_tag},
+};
 use serde::Serialize;
 use wire::client::Client;
 
@@ -135,15 +139,6 @@ fn matches_filters(image: &ImageRecord, filters: &[PairArg]) -> bool {
     filter::matches_all(filters, holds)
 }
 
-/// Matches a name against a pattern in which `*` stands for any text without a slash.
-fn matches_pattern(pattern: &str, name: &str) -> bool {
-    let Some((before, behind)) = pattern.split_once('*') else { return pattern == name };
-    let Some(rest) = name.strip_prefix(before) else { return false };
-    let ends = rest.char_indices().map(|(at, _)| at).chain([rest.len()]);
-    ends.take_while(|end| !rest.get(..*end).unwrap_or_default().contains('/'))
-        .any(|end| matches_pattern(behind, rest.get(end..).unwrap_or_default()))
-}
-
 fn has_name(image: &ImageRecord, name: &str) -> bool {
     image.name == name || repository_and_tag(image).0 == name
 }
@@ -151,13 +146,6 @@ fn has_name(image: &ImageRecord, name: &str) -> bool {
 /// Returns the image's repository and tag.
 fn repository_and_tag(image: &ImageRecord) -> (&str, &str) {
     split_tag(&image.name)
-}
-
-/// Splits an image name into its repository and its tag, which is empty if there is none.
-pub fn split_tag(name: &str) -> (&str, &str) {
-    let last = name.rfind('/').map_or(0, |at| at + 1);
-    let colon = name.get(last..).and_then(|part| part.find(':')).map(|at| last + at);
-    colon.map_or((name, ""), |at| (&name[..at], &name[at + 1..]))
 }
 
 /// An image with the fields that `--format` templates use.

@@ -3,7 +3,7 @@
 use super::operation::{Operation, delete, get, patch, post};
 use crate::http::{
     query::DryRun,
-    storage::images::{BuildQuery, ExportQuery, ImportQuery, PruneQuery, ShareImageRequest, TagImageRequest},
+    storage::images::{BuildQuery, DeleteImageQuery, ExportQuery, ImportQuery, PruneQuery, ShareImageRequest, TagImageRequest},
 };
 use api::{
     cluster::app::{AppImageRequest, GetProgress},
@@ -26,7 +26,7 @@ pub const OPERATIONS: &[Operation] = &[
     get("/v1/images:copies", "count_image_copies", "Count the servers that hold each image, by digest")
         .json_response::<std::collections::BTreeMap<String, u32>>(),
     get("/v1/images/{name}", "show_image", "Show an image").json_response::<WithMetadata<ImageRecord>>(),
-    delete("/v1/images/{name}", "delete_image", "Delete an image").query::<DryRun>().json_response::<ChangeSummary>(),
+    delete("/v1/images/{name}", "delete_image", "Delete an image").query::<DeleteImageQuery>().json_response::<ChangeSummary>(),
     post("/v1/images/{name}/tag", "tag_image", "Give an image another name")
         .query::<DryRun>()
         .request_body::<TagImageRequest>()

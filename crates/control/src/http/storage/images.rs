@@ -198,11 +198,25 @@ async fn share(
     Ok(Json(images.share(&actor, &name, request.shared, query.dry_run).await?))
 }
 
+/// The query parameters for deleting an image's name.
+#[derive(Deserialize, JsonSchema)]
+pub struct DeleteImageQuery {
+    /// Refuse if the image is in use, even if it has other names.
+    #[serde(default)]
+    if_unused: bool,
+    /// Report what would be done, without changing anything.
+    #[serde(default)]
+    dry_run: bool,
+}
+
 async fn remove(
     Acting { subject: images, actor }: Acting<Images>,
     Named(name): Named<String>,
-    Query(query): Query<DryRun>,
+    Query(query): Query<DeleteImageQuery>,
 ) -> JsonResult<ChangeSummary> {
+    if query.if_unused {
+        images.check_unused(&name)?;
+    }
     Ok(Json(images.delete_named(&actor, &name, query.dry_run).await?))
 }
 
