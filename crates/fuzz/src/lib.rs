@@ -8,6 +8,7 @@ pub mod archive;
 pub mod catalogue;
 pub mod compose;
 pub mod discovery;
+pub mod docker_api;
 pub mod dockerfile;
 pub mod dockerignore;
 pub mod env_file;
