@@ -26,6 +26,8 @@ use wire::client::Client;
 /// How long an inspection waits for the server that has the image's history.
 const HISTORY_TIMEOUT: Duration = Duration::from_secs(3);
 
+const SAVE_NOTE: &str = "layers may be compressed with zstd, which Docker 20.10 cannot load: use `roost save` for it";
+
 pub const ROUTES: &[Route] = &[
     route!("GET /images/json", list).note(
         "an id is the manifest's digest, Created is when the cluster got the image, and sizes are those of the stored layers; \
@@ -42,8 +44,8 @@ pub const ROUTES: &[Route] = &[
     route!("POST /images/create", create::pull_or_import)
         .note("only the manager's platform is pulled; an import must be uploaded, and its message is not stored"),
     route!("POST /images/{name}/push", registry::push).note("the manifest's size is reported as 0"),
-    route!("GET /images/{name}/get", save::save),
-    route!("GET /images/get", save::save),
+    route!("GET /images/{name}/get", save::save).note(SAVE_NOTE),
+    route!("GET /images/get", save::save).note(SAVE_NOTE),
     route!("POST /images/load", create::load).note("an image whose last tag is replaced does not remain as a dangling image"),
     route!("POST /commit", create::commit)
         .note("the author and the parent are stored as labels, and the container's own health check is not copied")
