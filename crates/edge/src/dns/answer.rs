@@ -170,7 +170,9 @@ mod tests {
             all.iter().map(|(name, list)| ((*name).to_owned(), addresses(list))).collect::<std::collections::BTreeMap<_, _>>()
         };
         let mut table = NameTable { names: names(&[("db", "10.88.9.1"), ("cache", "10.88.9.2")]).into(), ..NameTable::default() };
+        table.names.insert("queue".to_owned(), addresses("10.88.9.3"));
         let shop = [
+            ("queue", "172.21.0.8"),
             ("db", "10.88.2.1"),
             ("my_db.example.org", "10.88.2.1"),
             ("cache", ""),
@@ -217,6 +219,8 @@ mod tests {
             ("10.88.1.6", "my_db.example.org.", "forwarded"),
             ("10.88.1.7", "db.", "NoError 10.88.9.1"),
             ("10.88.1.7", "api.", "forwarded"),
+            ("10.88.1.7", "queue.", "NoError 10.88.9.3"),
+            ("172.21.0.9", "queue.", "NoError 172.21.0.8"),
             ("172.21.0.9", "api.", "NoError 172.21.0.7"),
             ("172.21.0.9", "api.internal.", "NoError 172.21.0.7"),
             ("172.21.0.9", "my_db.example.org.", "forwarded"),

@@ -263,6 +263,7 @@ impl Zone {
         let plain = name.contains('_').then(|| name.replace('_', "-"));
         let in_stack = std::iter::once(name).chain(plain.as_deref()).find_map(|name| self.find_in_stack(name));
         match in_stack.map_or_else(|| self.find_key(table, plain.as_deref().unwrap_or(name)), Ok) {
+            Ok(addresses) if in_stack.is_none() => self.rotate(name, self.find_nearer(name, addresses).unwrap_or(addresses)),
             Ok(addresses) => self.rotate(name, addresses),
             Err(ZoneLookup::Unknown) => std::iter::once(name)
                 .chain(plain.as_deref())

@@ -18,6 +18,12 @@ impl Zone {
         })
     }
 
+    /// Looks up a name in the client's networks, unless one of its cluster-wide addresses is in those.
+    pub(super) fn find_nearer(&self, name: &str, cluster_wide: &[Ipv4Addr]) -> Option<&[Ipv4Addr]> {
+        let is_near = |address: &Ipv4Addr| self.client_networks.contains(&self.network_of(*address));
+        self.find_in_networks(name).filter(|_| !cluster_wide.iter().any(is_near))
+    }
+
     fn network_names(&self, table: &NameTable) -> NetworkNames {
         let mut all = NetworkNames::new();
         for (stack, names) in &table.stacks {

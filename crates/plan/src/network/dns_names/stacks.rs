@@ -10,7 +10,7 @@ use crate::{
 use api::{
     Name,
     assignment::StackRedirects,
-    plan::{Owner, Placement, Wanted},
+    plan::{Lease, Owner, Placement, Wanted},
     spec::StackScope,
 };
 use std::{
@@ -41,6 +41,7 @@ impl StackNames {
     /// Adds the names of a workload in a stack. They are listed even if the workload has no instance.
     pub fn add_workload(&mut self, view: &ClusterView<'_>, workload: Workload<'_>, current: &StackScope) {
         self.add(current, "", false, &[]);
+        self.add_network_names(workload, current, false, &[]);
         let ready = routable_by_slot(view, workload.placements());
         let redirects = redirects(view, workload, &ready);
         self.redirects.extend((!redirects.is_empty()).then(|| (current.name.clone(), redirects)));
@@ -58,6 +59,7 @@ impl StackNames {
             if let Some(name) = container_name(template, placement.slot).filter(|_| !scope.names.is_empty()) {
                 self.add(&StackScope { name: scope.name.clone(), names: vec![name] }, "", is_ready, &own);
             }
+            self.add_network_names(workload, scope, is_ready, &placement.leases);
             match workload.vip() {
                 Some(vip) => {
                     self.add(scope, "", is_ready, if is_ready { std::slice::from_ref(&vip) } else { &own });
@@ -65,6 +67,16 @@ impl StackNames {
                 }
                 None => self.add(scope, "", is_ready, &own),
             }
+        }
+    }
+
+    /// Adds the name and the aliases that a standalone container has in each of its additional networks.
+    fn add_network_names(&mut self, workload: Workload<'_>, scope: &StackScope, is_ready: bool, leases: &[Lease]) {
+        let Owner::Container(name) = workload.owner() else { return };
+        for attachment in &workload.template().attachments {
+            let names = attachment.aliases.iter().chain([name]).map(|name| name.local().to_owned()).collect();
+            let address = leases.iter().find(|lease| lease.network == attachment.network).map(|lease| lease.address);
+            self.add(&StackScope { name: scope.name.clone(), names }, "", is_ready, address.as_slice());
         }
     }
 

@@ -61,3 +61,14 @@ fn a_shared_name_has_only_ready_instances_while_any_job_has_one() {
     world.run("sick one/1");
     assert_eq!(resolve(&world, "shop", "api"), [server]);
 }
+
+#[test]
+fn a_container_has_its_network_aliases_in_its_scope_before_it_is_ready() {
+    let mut world = world("server s1 16G 4\nnetwork blue subnet=10.9.0.0/24\ncontainer a server=s1 in=blue:10.9.0.7");
+    let template = Arc::make_mut(&mut Arc::make_mut(world.state.containers.get_mut("a").unwrap()).template);
+    template.stack = Some(StackScope { name: name("shop"), names: Vec::new() });
+    template.attachments[0].aliases.push(name("db"));
+    assert!(resolve(&world, "shop", "db").is_empty());
+    world.run("look");
+    assert!(["a", "db"].iter().all(|host| resolve(&world, "shop", host) == [Ipv4Addr::new(10, 9, 0, 7)]));
+}
