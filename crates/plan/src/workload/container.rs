@@ -63,9 +63,9 @@ impl<'a> Draft<'a> {
     fn update_placement(&mut self, view: &ClusterView<'_>, mut placement: Placement) -> Option<Placement> {
         let wanted = self.spec.filter(|spec| placement.belongs_to(spec.created));
         let observed = view.observe(&placement);
-        // A container that failed to start is kept, so that the user can see why.
+        // A container that failed to start is kept, so that the user can see why. So is one that has not been started yet.
         let ended = matches!(observed, ObservedState::Ended | ObservedState::Completed)
-            && view.report(&placement).is_some_and(|report| report.phase == Phase::Exited);
+            && view.report(&placement).is_some_and(|report| report.phase == Phase::Exited && report.has_run());
         if wanted.is_some_and(|spec| spec.remove_on_exit) && ended {
             self.remove = true;
         }

@@ -135,6 +135,8 @@ fn a_predecessor_is_never_assigned_the_spec_of_the_recreated_container() {
 #[test]
 fn an_auto_remove_container_is_deleted_with_its_spec_on_exit() {
     let mut world = three_servers("container a rm=1\nsettle\nexit a");
+    assert!(world.step().remove_containers.is_empty(), "without a start time or an exit code, it has only been created");
+    world.run("done a");
     let proposal = world.step();
     assert_eq!(proposal.remove_containers, [name("a")]);
     assert!(!world.state.containers.contains_key("a"));
