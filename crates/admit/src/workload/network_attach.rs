@@ -1,10 +1,10 @@
 //! Admission of requests that attach an existing container or job to a network, or detach it. Neither causes a restart.
 
 use api::{
-    ClusterState, Error, Result,
+    ClusterState, Error, Kind, Result,
     plan::Owner,
     resource::network::DEFAULT,
-    spec::{Attachment, ContainerSpec, JobSpec, PodTemplate},
+    spec::{Attachment, ContainerSpec, JobSpec, PodTemplate, Power},
 };
 use std::sync::Arc;
 
@@ -68,6 +68,33 @@ pub fn job(state: &ClusterState, spec: &JobSpec, request: &Request) -> Result<Jo
         past.template = Arc::new(request.applied_to(&past.template));
     }
     Ok(fresh)
+}
+
+/// Whether a container may ask for a static address that another one has, until it is started. Docker Compose creates a
+/// container's successor before it removes the container.
+fn may_await_address(spec: &ContainerSpec) -> bool {
+    spec.power == Power::Off && spec.template.stack.is_some() && spec.template.attachments.iter().any(|own| own.address.is_some())
+}
+
+/// Validates the networks of a new container.
+pub fn check_new(state: &ClusterState, spec: &ContainerSpec) -> Result<()> {
+    let validate = |template: &PodTemplate| plan::validate_attachments(state, Owner::Container(&spec.name), template);
+    match validate(&spec.template) {
+        Err(error) if error.kind == Kind::Conflict && may_await_address(spec) => {
+            let mut template = PodTemplate::clone(&spec.template);
+            clear_addresses(&mut template);
+            validate(&template)
+        }
+        outcome => outcome,
+    }
+}
+
+/// Rejects the start of a stopped container whose static address is still taken.
+pub fn check_start(state: &ClusterState, stopped: &ContainerSpec) -> Result<()> {
+    if !may_await_address(stopped) {
+        return Ok(());
+    }
+    plan::validate_attachments(state, Owner::Container(&stopped.name), &stopped.template)
 }
 
 /// Removes the static addresses from a template that is used for a copy, because addresses must be unique.

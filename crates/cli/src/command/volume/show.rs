@@ -14,8 +14,8 @@ use api::{
     view::VolumeView,
     volume::{Driver, SnapshotCost, Storage, request::VolumeDetails},
 };
+use dockermap::volume::DockerVolume;
 use serde::Serialize;
-use std::collections::BTreeMap;
 use wire::client::Client;
 
 pub fn age(time: Timestamp) -> Span {
@@ -119,35 +119,6 @@ fn format_details(details: &VolumeDetails) -> String {
     let text: String =
         lines.into_iter().chain(problems).filter_map(|(key, value)| Some(format!("{key:<11}{}\n", value?))).collect();
     text + &output::metadata::lines(view.metadata.as_ref(), 11)
-}
-
-/// A volume with Docker's field names.
-#[derive(Default, Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct DockerVolume {
-    created_at: String,
-    driver: &'static str,
-    labels: BTreeMap<String, String>,
-    mountpoint: String,
-    name: String,
-    options: BTreeMap<&'static str, String>,
-    scope: &'static str,
-}
-
-impl DockerVolume {
-    fn from_view(view: VolumeView, path: Option<String>) -> Self {
-        let Storage { driver, size, .. } = storage(&view);
-        let (created_at, labels) = view.record.map(|record| (record.created.to_string(), record.labels)).unwrap_or_default();
-        Self {
-            created_at,
-            driver: if driver == Driver::Dir { "local" } else { driver.as_str() },
-            labels,
-            mountpoint: path.unwrap_or_default(),
-            name: view.name,
-            options: size.map(|size| ("size", size.to_string())).into_iter().collect(),
-            scope: if driver.capabilities().shared { "global" } else { "local" },
-        }
-    }
 }
 
 pub async fn inspect(client: &Client, args: &InspectArgs) -> Result<u8> {
