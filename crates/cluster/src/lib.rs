@@ -27,7 +27,7 @@ mod waits;
 
 pub use cache::{CachedState, StateCache};
 pub use codec::DecodeError;
-pub use events::Events;
+pub use events::{Events, Subject};
 pub use plans::PlansCommitted;
 pub use store::{Entry, MAX_COMMIT_BYTES, MAX_VALUE, MAX_WRITES, MemberChange, Write};
 pub use transaction::{Stored, Transaction};

@@ -19,7 +19,7 @@ use api::{
     resource::{Kind, Record, RecordView},
     spec::JobSpec,
     view::{
-        ContainerView, InstanceState, JobView, ServerView,
+        ContainerDetail, ContainerView, InstanceState, JobView, ServerView,
         overview::{Overview, OverviewQuery},
     },
 };
@@ -107,6 +107,14 @@ impl ScopedState {
 
     pub fn container(&self, one: &ContainerRef) -> Option<ContainerView> {
         one.view(self.state_of(one.workload())?)
+    }
+
+    pub fn container_detail(&self, one: &ContainerRef) -> Option<ContainerDetail> {
+        view::detail(&self.state, self.container(one)?)
+    }
+
+    pub fn container_instance(&self, one: &ContainerRef) -> Option<api::InstanceId> {
+        one.instance(self.state_of(one.workload())?)
     }
 
     pub fn container_state(&self, one: &ContainerRef) -> Option<InstanceState> {

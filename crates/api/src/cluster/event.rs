@@ -30,6 +30,18 @@ pub struct Event {
     /// events from before format 2.
     #[serde(default)]
     pub actor: Option<String>,
+    /// The instance, if the event comes from a report of its server.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub instance: Option<EventInstance>,
+}
+
+/// The instance that an event is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct EventInstance {
+    /// The instance's id.
+    pub id: crate::InstanceId,
+    /// The exit code of its last run that ended.
+    pub exit_code: Option<i32>,
 }
 
 /// The machine-readable reason for an event. Later releases may add reasons.

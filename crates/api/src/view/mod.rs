@@ -204,9 +204,18 @@ pub struct JobView {
 pub struct ContainerRequest {
     /// The container's spec. The manager fills in image digests and defaults.
     pub spec: ContainerSpec,
+    /// The container's annotations, which are stored in the same change.
+    #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
+    pub annotations: std::collections::BTreeMap<String, String>,
     /// Only reports what would be done.
     #[serde(default)]
     pub dry_run: bool,
+}
+
+impl ContainerRequest {
+    pub fn new(spec: ContainerSpec, dry_run: bool) -> Self {
+        Self { spec, annotations: Default::default(), dry_run }
+    }
 }
 
 /// A request to change a container's resource limits without restarting it. Absent limits stay unchanged.
@@ -224,6 +233,18 @@ pub struct LimitsRequest {
     /// The disk limit for the container's files and logs.
     #[serde(default)]
     pub disk: Option<Bytes>,
+    /// The CPU weight under contention.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cpu_shares: Option<u32>,
+    /// The limit on memory and swap together.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub swap: Option<crate::spec::Swap>,
+    /// The restart policy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restart: Option<crate::spec::Restart>,
+    /// With `restart`, the maximum number of restarts. Default: unlimited.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restarts_max: Option<u32>,
     /// The limits to remove.
     #[serde(default)]
     pub without: Vec<LimitName>,
@@ -252,6 +273,8 @@ impl LimitsRequest {
             cpu: self.cpu.or(before.cpu.filter(|_| kept(LimitName::Cpu))),
             pids: self.pids.or(before.pids.filter(|_| kept(LimitName::Pids))),
             disk: self.disk.or(before.disk.filter(|_| kept(LimitName::Disk))),
+            cpu_shares: self.cpu_shares.or(before.cpu_shares),
+            swap: self.swap.or(before.swap),
             ..before.clone()
         }
     }

@@ -1,12 +1,12 @@
 //! `roost events` lists the cluster's events, and `roost why` explains the state of an object.
 
 use crate::{
-    docker::filter,
     output::{self, Format, request_chain},
     parser::{time::TimeArg, values::PairArg},
 };
 use api::{Error, Result, cluster::event::Event, path, resource::Kind, view::Explanation};
 use clap::Args;
+use dockermap::filter;
 use http::Method;
 use std::time::Duration;
 use wire::client::Client;

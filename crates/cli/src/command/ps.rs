@@ -2,7 +2,6 @@
 
 use super::ls::{self, DiskUsage, Row};
 use crate::{
-    docker::{filter, state},
     output::{self, Column, ListArgs, column, go_template::Template},
     parser::values::PairArg,
 };
@@ -15,6 +14,10 @@ use api::{
     view::{ContainerDetail, ContainerView},
 };
 use clap::Args;
+use dockermap::{
+    container::{inspect, state},
+    filter,
+};
 use regex::Regex;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -180,7 +183,7 @@ fn matches_filters(view: &ContainerView, filters: &[PairArg], mounts: &[String])
         "is-task" => view.job.is_some() == (value == "true"),
         "network" => {
             // Docker's `bridge` and Roost's `default` both mean the cluster's default network.
-            let value = if ["bridge", DEFAULT].contains(&value.as_str()) { super::inspect::NETWORK } else { value };
+            let value = if ["bridge", DEFAULT].contains(&value.as_str()) { inspect::NETWORK } else { value };
             networks(view).any(|network| network == value)
         }
         _ => true,
@@ -192,7 +195,7 @@ fn matches_filters(view: &ContainerView, filters: &[PairArg], mounts: &[String])
 /// network.
 fn networks(view: &ContainerView) -> impl Iterator<Item = &str> {
     let own = view.address.is_some_and(|address| view.leases.iter().all(|lease| lease.address != address));
-    own.then_some(super::inspect::NETWORK).into_iter().chain(view.leases.iter().map(|lease| lease.network.as_str()))
+    own.then_some(inspect::NETWORK).into_iter().chain(view.leases.iter().map(|lease| lease.network.as_str()))
 }
 
 /// A container with the fields that `--format` templates use.
@@ -230,12 +233,12 @@ impl TemplateRow {
         let main = detail.and_then(|detail| detail.template.containers.first());
         let mounts = main.iter().flat_map(|main| &main.mounts).map(|mount| mount.source.clone());
         let labels = view.labels.iter().map(|(name, value)| format!("{name}={value}"));
-        let ports = view.publish.iter().map(super::inspect::format_published_port);
+        let ports = view.publish.iter().map(inspect::format_published_port);
         Self {
             id: view.name.clone(),
             names: view.name.clone(),
             image: view.image.clone(),
-            command: detail.map(|detail| format!("\"{}\"", super::inspect::command_line(detail).join(" "))).unwrap_or_default(),
+            command: detail.map(|detail| format!("\"{}\"", inspect::command_line(detail).join(" "))).unwrap_or_default(),
             created_at: view.created.map(|at| at.to_string()).unwrap_or_default(),
             running_for: format!("{} ago", state::human_duration(since(view.created))),
             state: state::state(view),

@@ -123,6 +123,7 @@ impl SetArgs {
             pids: value(self.pids).map(|CountArg(count)| count),
             disk: value(self.storage_opt).map(|StorageArg(size)| size),
             without: without.into_iter().filter(|(_, asked)| *asked).map(|(name, _)| name).collect(),
+            ..LimitsRequest::default()
         }
     }
 }

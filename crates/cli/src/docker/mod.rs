@@ -1,11 +1,9 @@
 //! Docker compatibility. This file parses `run` and `create` in Docker's argument order: flags, then the image, then the
 //! container's command, which may include words that start with a dash. Performs no I/O.
 
-pub mod filter;
 #[cfg(test)]
 mod flag_table;
 pub mod ignored_flags;
-pub mod state;
 
 use crate::parser::flat_commands::command_index;
 use clap::{Arg, Command};

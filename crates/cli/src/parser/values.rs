@@ -5,6 +5,8 @@ use api::{
     primitives::port::{self, PortError},
     spec::{Mount, PortRange, PublishedPort},
 };
+use dockermap::container::mounts::{mount_options, not_a_mount};
+pub use dockermap::{container::mounts::MountKind, filter::PairArg};
 use std::str::FromStr;
 
 /// A port or port range to publish: `8080:80`, `53:53/udp`, `8000-8010:8000-8010` or `0.0.0.0:8080:80`. With just `80`, the host
@@ -65,20 +67,6 @@ impl FromStr for PortsArg {
     }
 }
 
-/// A flag value of the form `key=value`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PairArg(pub String, pub String);
-
-impl FromStr for PairArg {
-    type Err = Error;
-    fn from_str(text: &str) -> Result<Self> {
-        match text.split_once('=') {
-            Some((key, value)) if !key.is_empty() => Ok(Self(key.to_owned(), value.to_owned())),
-            _ => Err(Error::usage(format!("{text:?} is not of the form key=value"))),
-        }
-    }
-}
-
 /// The value of Docker's `--storage-opt`. Only the size is supported, as in `size=2G`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StorageArg(pub Bytes);
@@ -91,18 +79,6 @@ impl FromStr for StorageArg {
             .ok_or_else(|| Error::usage(format!("{text:?} is not a storage option: only size is supported, as in size=2G")))?;
         size.parse().map(Self)
     }
-}
-
-/// The kinds of storage that can be mounted in a container.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum MountKind {
-    /// A named volume, or a directory or file on the server.
-    Mount(Mount),
-    /// An anonymous volume at this path. It is writable even if the root file system is read-only, and is removed with the
-    /// container.
-    Anonymous(String),
-    /// A tmpfs, with its mount path and its options.
-    Tmpfs(String, String),
 }
 
 /// The value of `--volume`: `/on/server:/in/container[:ro]`, `volume:/in/container[:ro]`, or just `/in/container` for an
@@ -121,23 +97,6 @@ impl FromStr for MountArg {
             _ => Err(not_a_mount(text, "write volume:/in/container or /on/server:/in/container, optionally followed by :ro")),
         }
     }
-}
-
-/// Parses the options of `--volume`. Docker's options for SELinux labels, caching and private propagation are accepted and
-/// ignored.
-fn mount_options(text: &str, options: &str) -> Result<Mount> {
-    const IGNORED: [&str; 9] = ["rw", "z", "Z", "cached", "delegated", "consistent", "private", "rprivate", ""];
-    let mut mount = Mount::default();
-    for option in options.split(',') {
-        match option {
-            "ro" | "readonly" => mount.read_only = true,
-            "nocopy" => mount.no_copy = true,
-            option if option.starts_with("subpath=") => mount.subpath = option.strip_prefix("subpath=").map(str::to_owned),
-            option if IGNORED.contains(&option) => {}
-            _ => return Err(not_a_mount(text, "its options are ro, nocopy and subpath=PATH")),
-        }
-    }
-    Ok(mount)
 }
 
 fn build_mount(text: &str, source: &str, target: &str, options: Mount) -> Result<MountArg> {
@@ -207,10 +166,6 @@ impl MountArg {
             _ => Err(not_a_mount(text, "its type is bind, volume or tmpfs, and its target begins with /")),
         }
     }
-}
-
-fn not_a_mount(text: &str, why: &str) -> Error {
-    Error::usage(format!("{text:?} is not a mount: {why}"))
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use api::{
     spec::{Limits, Swap},
 };
 use clap::Args;
+use dockermap::container::options::{cpu_of_quota, pids_limit};
 
 /// The flags for CPU, memory, process and disk limits.
 #[derive(Args, Clone, Default)]
@@ -64,7 +65,7 @@ impl LimitArgs {
         Limits {
             // As in Docker, 0 means no limit.
             memory: self.memory.filter(|memory| memory.0 != 0),
-            cpu: self.cpu.or_else(|| self.quota()),
+            cpu: self.cpu.or_else(|| cpu_of_quota(self.cpu_quota?, self.cpu_period)),
             pids: self.pids.map(pids_limit),
             disk: self.storage_opt.map(|StorageArg(size)| size),
             memory_reservation: self.memory_reservation,
@@ -80,19 +81,6 @@ impl LimitArgs {
             disks: self.disks.disks(),
         }
     }
-
-    fn quota(&self) -> Option<Cpu> {
-        const PERIOD: u32 = 100_000;
-        let quota = u64::try_from(self.cpu_quota?).ok().filter(|quota| *quota > 0)?;
-        u32::try_from(quota * 1000 / u64::from(self.cpu_period.unwrap_or(PERIOD))).ok().map(|thousandths| Cpu(thousandths.max(1)))
-    }
-}
-
-/// Converts the value of `--pids`. As in Docker, -1 means unlimited, which becomes the kernel's maximum.
-fn pids_limit(count: i64) -> u32 {
-    /// The kernel's `PID_MAX_LIMIT` (linux/threads.h).
-    const PID_MAX_LIMIT: u32 = 1 << 22;
-    if count < 0 { PID_MAX_LIMIT } else { u32::try_from(count).unwrap_or(PID_MAX_LIMIT) }
 }
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
 //! Docker's logging flags. Roost stores logs in its own files, which `roost logs` reads from any server.
 
 use crate::output::message;
-use api::{Bytes, Error, Result, spec::Logging};
+use api::spec::Logging;
 use clap::Args;
-use std::str::FromStr;
+use dockermap::container::options::{self, DriverArg, OptionArg};
 
 /// The flags that control how a container's log is stored.
 #[derive(Args, Clone, Default)]
@@ -16,85 +16,17 @@ pub struct LoggingArgs {
     pub log_opt: Vec<OptionArg>,
 }
 
-/// The value of `--log-driver`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DriverArg {
-    /// Stores the output in Roost's log files.
-    Files,
-    /// Stores the output in Roost's log files and in the server's journal.
-    Journald,
-    /// Discards the output.
-    Off,
-}
-
-impl FromStr for DriverArg {
-    type Err = Error;
-    fn from_str(text: &str) -> Result<Self> {
-        match text {
-            "json-file" | "local" => Ok(Self::Files),
-            "journald" => Ok(Self::Journald),
-            "none" => Ok(Self::Off),
-            _ => Err(Error::usage(format!(
-                "logs are not sent to {text:?}: use json-file, local, journald or none, and forward the output of roost logs -f <name>"
-            ))),
-        }
-    }
-}
-
-/// One `--log-opt` option.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum OptionArg {
-    /// The maximum size of a log file. `None` is Docker's "unlimited", for which Roost's own limit applies.
-    Size(Option<Bytes>),
-    /// The number of log files to keep.
-    Files(u32),
-    /// The container's identifier in the journal.
-    Tag(String),
-    /// A Docker option that Roost accepts but ignores.
-    Ignored(String),
-}
-
-impl FromStr for OptionArg {
-    type Err = Error;
-    fn from_str(text: &str) -> Result<Self> {
-        /// The remaining options of Docker's `json-file` and `local` drivers, which control line format and buffering.
-        const IGNORED_OPTIONS: [&str; 7] = ["compress", "labels", "labels-regex", "env", "env-regex", "mode", "max-buffer-size"];
-        let wrong = || Error::usage(format!("{text:?} is not a log option: use max-size=10M or max-file=3"));
-        let (key, value) = text.split_once('=').ok_or_else(wrong)?;
-        match key {
-            "max-size" if value == "-1" => Ok(Self::Size(None)),
-            "max-size" => value.parse().map(|size| Self::Size(Some(size))).map_err(|_| wrong()),
-            "max-file" => value.parse().map(Self::Files).map_err(|_| wrong()),
-            "tag" => Ok(Self::Tag(value.to_owned())),
-            key if IGNORED_OPTIONS.contains(&key) => Ok(Self::Ignored(key.to_owned())),
-            _ => Err(wrong()),
-        }
-    }
-}
-
 impl LoggingArgs {
     /// Converts the flags to the API type, and warns about options that have no effect.
     pub fn logging(&self) -> Logging {
-        let journald = self.log_driver == Some(DriverArg::Journald);
-        let mut logging = Logging { off: self.log_driver == Some(DriverArg::Off), journald, ..Logging::default() };
-        for option in &self.log_opt {
-            match option {
-                OptionArg::Size(size) => logging.file_size = *size,
-                OptionArg::Files(files) => logging.files = Some(*files),
-                OptionArg::Tag(tag) if journald => logging.tag = Some(tag.clone()),
-                OptionArg::Tag(_) => message::note("--log-opt tag has no effect without --log-driver journald"),
-                OptionArg::Ignored(key) => {
-                    message::note(&format!("--log-opt {key} has no effect: lines are stored unchanged, with their timestamp"));
-                }
-            }
-        }
-        logging
+        options::logging(self.log_driver, &self.log_opt, &mut message::note)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use api::Bytes;
 
     #[test]
     fn log_drivers_and_their_options_as_docker_writes_them() {

@@ -5,6 +5,7 @@ use api::{
     spec::{Device, DeviceRule, Privileges, is_cdi_name},
 };
 use clap::{Args, ValueEnum};
+use dockermap::container::options::{SecurityArg, normalise_capability, rights_from_options};
 use std::str::FromStr;
 
 /// The security flags. `--privileged` is defined in `SystemArgs`, because system containers use it too.
@@ -117,41 +118,6 @@ pub enum UsernsMode {
     Host,
 }
 
-/// One `--security-opt` option, in Docker's syntax.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SecurityArg {
-    /// Whether programs may gain privileges, for example through setuid.
-    NewPrivileges(bool),
-    /// Disables the system call filter.
-    Unfiltered,
-    /// Leaves all of `/proc` and `/sys` visible.
-    Unmasked,
-    /// An option without effect, such as one that relaxes AppArmor or SELinux, which Roost does not use.
-    Ignored,
-}
-
-impl FromStr for SecurityArg {
-    type Err = Error;
-    fn from_str(text: &str) -> Result<Self> {
-        // Docker's older syntax uses a colon.
-        let (key, value) = text.split_once(['=', ':']).unwrap_or((text, "true"));
-        match (key, value) {
-            ("no-new-privileges", "true") => Ok(Self::NewPrivileges(false)),
-            ("no-new-privileges", "false") => Ok(Self::NewPrivileges(true)),
-            ("seccomp", "unconfined") => Ok(Self::Unfiltered),
-            ("systempaths", "unconfined") => Ok(Self::Unmasked),
-            ("seccomp", "builtin") | ("apparmor", "unconfined" | "docker-default") | ("label", _) => Ok(Self::Ignored),
-            ("seccomp", _) => Err(Error::usage(
-                "custom system call filters are not supported: leave it out for Roost's, or use seccomp=unconfined for none",
-            )),
-            ("apparmor", _) => Err(Error::usage("custom AppArmor profiles are not supported: leave the option out")),
-            _ => Err(Error::usage(format!(
-                "{text:?} is not a security option: use no-new-privileges, seccomp=unconfined or systempaths=unconfined"
-            ))),
-        }
-    }
-}
-
 impl SecurityFlags {
     /// Converts the flags to the API type.
     pub fn rights(&self) -> Privileges {
@@ -170,26 +136,6 @@ impl SecurityFlags {
     pub fn user_namespace(&self) -> bool {
         self.userns == Some(UsernsMode::Private)
     }
-}
-
-/// Converts security options to `Privileges`. If an option is repeated, the last one wins.
-pub fn rights_from_options(options: &[SecurityArg]) -> Privileges {
-    let last = |wanted: fn(&SecurityArg) -> Option<bool>| options.iter().filter_map(wanted).next_back().unwrap_or(false);
-    Privileges {
-        new_privileges: last(|option| match option {
-            SecurityArg::NewPrivileges(may) => Some(*may),
-            _ => None,
-        }),
-        unfiltered: last(|option| (*option == SecurityArg::Unfiltered).then_some(true)),
-        unmasked: last(|option| (*option == SecurityArg::Unmasked).then_some(true)),
-        ..Privileges::default()
-    }
-}
-
-/// Normalises a capability's name, so that `cap_net_admin` becomes `NET_ADMIN`.
-fn normalise_capability(name: &str) -> String {
-    let name = name.to_ascii_uppercase();
-    name.strip_prefix("CAP_").unwrap_or(&name).to_owned()
 }
 
 #[cfg(test)]

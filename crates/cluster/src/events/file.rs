@@ -89,7 +89,17 @@ mod tests {
 
     fn event(sequence: u64) -> Event {
         let (noun, name, message) = (ObjectKind::Job, "web".to_owned(), "scaled".to_owned());
-        Event { sequence, at: Timestamp(sequence), noun, name, message, reason: Default::default(), object: None, actor: None }
+        Event {
+            sequence,
+            at: Timestamp(sequence),
+            noun,
+            name,
+            message,
+            reason: Default::default(),
+            object: None,
+            actor: None,
+            instance: None,
+        }
     }
 
     #[test]

@@ -6,7 +6,7 @@ pub(crate) mod replication;
 
 use admit::Actor;
 use api::{
-    cluster::event::{Event, EventReason},
+    cluster::event::{Event, EventInstance, EventReason},
     object::ObjectRef,
     primitives::quantity::Timestamp,
 };
@@ -81,6 +81,12 @@ impl Latest {
     }
 }
 
+/// What an event is about.
+pub struct Subject {
+    pub object: ObjectRef,
+    pub instance: Option<EventInstance>,
+}
+
 impl Events {
     /// Opens the event log and continues its sequence numbers. An unreadable file counts as empty.
     pub fn open(path: &Path) -> Self {
@@ -132,14 +138,21 @@ impl Events {
 
     /// Appends an event. [`crate::Cluster::record`] also looks up the object's UID.
     pub(crate) fn record(&self, actor: &Actor, object: ObjectRef, reason: EventReason, message: String) {
+        self.record_about(actor, Subject { object, instance: None }, reason, message);
+    }
+
+    /// Appends an event whose object has its UID already, and may be an instance.
+    pub fn record_about(&self, actor: &Actor, subject: Subject, reason: EventReason, message: String) {
+        let Subject { object, instance } = subject;
         let (noun, name, at) = (object.kind, object.name.clone(), Timestamp(base::env::now_millis()));
-        tracing::info!(?noun, name, message, %actor, "event");
+        // Further lines quote the output of a container or a build, which may contain secrets.
+        tracing::info!(?noun, name, message = message.lines().next().unwrap_or_default(), %actor, "event");
         let mut latest = self.latest();
         if latest.is_read_only {
             return;
         }
         let (sequence, actor) = (latest.last() + 1, Some(actor.to_string()));
-        latest.events.push_back(Event { sequence, at, noun, name, message, reason, object: Some(object), actor });
+        latest.events.push_back(Event { sequence, at, noun, name, message, reason, object: Some(object), actor, instance });
         latest.trim();
         self.last.send_replace(sequence);
     }

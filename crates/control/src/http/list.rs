@@ -37,6 +37,9 @@ pub struct ListQuery {
     /// previous line, and `gone` lists the keys of removed rows. The first line contains all rows.
     #[serde(default)]
     pub changes: bool,
+    /// With `changes`, send each line as soon as the manager's load allows, instead of at most five lines a second.
+    #[serde(default)]
+    pub prompt: bool,
     /// The maximum number of rows. The total number is in the header `x-total-count`.
     #[serde(default)]
     pub limit: Option<usize>,
@@ -110,6 +113,14 @@ impl Row for ContainerView {
 
     fn key(&self) -> String {
         self.id.map_or_else(|| self.name.clone(), |id| id.to_string())
+    }
+}
+
+impl Row for api::view::ContainerDetail {
+    const INTEREST: Interest = Interest::Instances;
+
+    fn key(&self) -> String {
+        self.view.key()
     }
 }
 
@@ -198,9 +209,9 @@ pub fn list_response<K: Item, T: Row>(
         let rows = items.filter_map(move |item| row(&view, &item));
         return ([(TOTAL_HEADER, total.to_string())], json_array(rows)).into_response();
     }
-    let changes = query.changes;
+    let (changes, interval) = (query.changes, if query.prompt { Duration::ZERO } else { MIN_UPDATE_INTERVAL });
     let look = move |view: &ScopedState| query.page(view, all(view)).0.filter_map(|item| row(view, &item)).collect::<Vec<T>>();
-    if changes { stream_changes(cluster, look) } else { watch_only(cluster, T::INTEREST, move |view| Some(look(view))) }
+    if changes { stream_changes(cluster, interval, look) } else { watch_only(cluster, T::INTEREST, move |view| Some(look(view))) }
 }
 
 /// One line of a watch that sends only differences.
@@ -210,11 +221,15 @@ struct Changes {
     gone: Vec<String>,
 }
 
-fn stream_changes<T: Row>(cluster: &ScopedCluster, list_rows: impl Fn(&ScopedState) -> Vec<T> + Send + 'static) -> Response {
+fn stream_changes<T: Row>(
+    cluster: &ScopedCluster,
+    interval: Duration,
+    list_rows: impl Fn(&ScopedState) -> Vec<T> + Send + 'static,
+) -> Response {
     let reader = wire::server::reader();
     let state = (cluster.updates(), None::<BTreeMap<String, T>>, list_rows);
     wire::server::ndjson(stream::unfold(state, move |(mut updates, mut last, look)| async move {
-        let mut shortest = MIN_UPDATE_INTERVAL;
+        let mut shortest = interval;
         loop {
             if last.is_some() {
                 updates.pause(std::mem::take(&mut shortest)).await;

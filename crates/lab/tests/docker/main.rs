@@ -5,6 +5,7 @@
 
 mod archives;
 mod commands;
+mod engine_api;
 mod flags;
 mod kernel;
 mod readme_commands;
@@ -19,7 +20,10 @@ const SIZE: Window = Window { columns: 91, rows: 27 };
 
 /// Starts one server and tags a small stand-in image with each of `names`.
 fn with_images(names: &[&str]) -> Lab {
-    let lab = Lab::with_tiny(1);
+    add_images(Lab::with_tiny(1), names)
+}
+
+fn add_images(lab: Lab, names: &[&str]) -> Lab {
     let folder = lab.files().join("stand-in");
     fs::create_dir_all(&folder).unwrap();
     fs::write(folder.join("stand-in"), include_str!("stand-in.sh")).unwrap();

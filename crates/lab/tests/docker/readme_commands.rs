@@ -1,7 +1,7 @@
 //! Runs the `docker` command lines from the READMEs of well-known images.
 
-use crate::{SIZE, shell, with_images};
-use lab::Lab;
+use crate::{SIZE, add_images, shell};
+use lab::{Lab, TestCommand};
 use std::{collections::BTreeSet, fs, time::Duration};
 
 /// The timeout for one command line on a loaded machine.
@@ -78,18 +78,24 @@ const NAMES: &[&str] = &[
 #[test]
 fn even_readme_lines_run_unchanged() {
     assert!(lines().count() >= 60);
-    run(|number| number % 2 == 0);
+    run(1, shell, |number| number % 2 == 0);
 }
 
 #[test]
 fn odd_readme_lines_run_unchanged() {
-    run(|number| number % 2 == 1);
+    run(1, shell, |number| number % 2 == 1);
+}
+
+#[test]
+#[ignore = "long: runs every line again, with the real docker program"]
+fn readme_lines_run_on_three_servers_through_the_engine_api() {
+    run(3, crate::engine_api::shell, |_| true);
 }
 
 /// Runs each line whose index `wanted` accepts. All containers are removed after each line.
-fn run(wanted: fn(usize) -> bool) {
+fn run(servers: u16, shell: fn(&Lab, &str) -> TestCommand, wanted: fn(usize) -> bool) {
     let images: Vec<&str> = images().into_iter().collect();
-    let lab = with_images(&images);
+    let lab = add_images(Lab::with_tiny(servers), &images);
     create_mount_sources(&lab);
     for (name, program) in [("busybox", r#"["sh"]"#), ("hello-world", r#"["echo", "Hello"]"#)] {
         let folder = lab.files().join(name);

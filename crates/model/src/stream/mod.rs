@@ -129,6 +129,9 @@ pub struct ArchiveQuery {
     /// Packs only the files of the container's root file system, and leaves mount points empty.
     #[serde(default)]
     pub own: bool,
+    /// Packs a directory's entries under `./` instead of under its name.
+    #[serde(default)]
+    pub contents: bool,
 }
 
 /// A file or directory in a container that differs from the image.

@@ -7,10 +7,11 @@ use api::{
     cluster::store_key,
     object::{ObjectKind, ObjectRef},
     report::Phase,
-    spec::{ContainerSpec, Power},
+    spec::{ContainerSpec, Foreground, Power},
     view::{ChangeSummary, ContainerView, InstanceState, LimitsRequest},
 };
 use cluster::Transaction;
+use std::sync::Arc;
 
 impl Containers {
     /// Starts a container. If its program has exited by itself, this restarts it.
@@ -18,6 +19,23 @@ impl Containers {
         // Without its report, an exited container would count against the quota already, and its start would not be checked.
         self.cluster.wait_for_reports().await;
         self.cluster.transact(actor, dry_run, |txn| stage_power(txn, target, Power::On)).await
+    }
+
+    /// Starts a container for the first time, and holds its output back until a client has attached.
+    pub async fn start_attended(
+        &self,
+        actor: &Actor,
+        target: &Target,
+        client: Foreground,
+        dry_run: bool,
+    ) -> Result<ChangeSummary> {
+        let start = |spec: &mut ContainerSpec| {
+            if let Some(main) = Arc::make_mut(&mut spec.template).containers.first_mut().filter(|_| spec.power == Power::Off) {
+                (main.foreground, spec.power) = (Some(client), Power::On);
+            }
+        };
+        self.cluster.wait_for_reports().await;
+        self.cluster.transact(actor, dry_run, |txn| stage_edit(txn, "start", target, start)).await
     }
 
     /// Stops a container. `grace` overrides the time after which it is killed.
@@ -104,6 +122,9 @@ fn stage_edit(txn: &mut Transaction, verb: &str, target: &Target, edit: impl FnO
     if fresh == *spec {
         txn.note(format!("container {target} needs no change"));
         return Ok(());
+    }
+    if fresh.power != Power::Off {
+        admit::network_attach::check_start(&txn.cached().state, &spec)?;
     }
     txn.note(format!("{verb} container {target}"));
     txn.put(&fresh)

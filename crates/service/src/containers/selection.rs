@@ -53,6 +53,14 @@ impl ContainerRef {
         self.job_placement(state).map(|one| one.server.clone()).or_else(|| self.view(state)?.server)
     }
 
+    /// Returns the instance id that the view has.
+    pub fn instance(&self, state: &ClusterState) -> Option<api::InstanceId> {
+        match self {
+            Self::Standalone(name) => Some(state.container_plans.get(name)?.placement.as_ref()?.id),
+            Self::Instance(..) => Some(self.job_placement(state)?.id),
+        }
+    }
+
     fn job_placement<'a>(&self, state: &'a ClusterState) -> Option<&'a Placement> {
         let Self::Instance(job, _, at) = self else { return None };
         state.job_plans.get(job)?.placements.get(*at)

@@ -3,12 +3,12 @@
 use admit::{Actor, access::Caller};
 use api::{
     Name, Timestamp,
-    cluster::event::EventReason,
+    cluster::event::{EventInstance, EventReason},
     object::{ObjectKind, ObjectRef},
     primitives::diff::changed_keys,
     report::{Health, InstanceReport, Phase, Report, describe_exit_code},
 };
-use cluster::Cluster;
+use cluster::{Cluster, Subject};
 
 /// Records events for the instance changes between a server's previous report and its cached one. A first report gives
 /// none for what an earlier manager has seen.
@@ -28,7 +28,13 @@ pub fn record(cluster: &Cluster, server: &Name, previous: Option<&Report>) {
             let object = ObjectRef { uid, ..ObjectRef::new(ObjectKind::Container, owner.instance_name(placement)) };
             let is_current = now.phase == Phase::Running && reason != EventReason::Restarting;
             let message = if is_current { format!("{message} on {server} at {}", placement.address) } else { message };
-            cluster.record(&actor, object, reason, message);
+            let exit_code = now.exit_code.or(now.last_crash.as_ref().map(|crash| crash.exit_code));
+            cluster.events().record_about(
+                &actor,
+                Subject { object, instance: Some(EventInstance { id: placement.id, exit_code }) },
+                reason,
+                message,
+            );
         }
     }
 }

@@ -123,6 +123,7 @@ pub async fn send_test(cluster: &Cluster, name: &Name, actor: &str) -> Result<()
         reason: EventReason::Test,
         object: cluster.state().metadata_of(&object).as_ref().map(ObjectMeta::reference),
         actor: Some(actor.to_owned()),
+        instance: None,
     };
     send(cluster, name, &event, "test").await
 }
@@ -143,7 +144,7 @@ async fn send(cluster: &Cluster, name: &Name, event: &Event, verb: &str) -> Resu
 
 /// Returns the message that a receiver gets for an event.
 fn body(cluster: Option<&Name>, event: &Event, verb: &str) -> Value {
-    let Event { sequence, at, noun, name, message, reason, object, actor } = event;
+    let Event { sequence, at, noun, name, message, reason, object, actor, .. } = event;
     json!({
         "type": format!("{}.{verb}", noun.as_str()),
         "timestamp": at.to_string(),

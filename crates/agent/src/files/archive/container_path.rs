@@ -3,7 +3,7 @@
 use super::{Root, Source, mounts::Mounts, unpack::unpack_with};
 use base::rooted_dir::relative;
 use driver::runtime::MountRun;
-use model::{Result, stream::ArchiveQuery};
+use model::{Error, Result, stream::ArchiveQuery};
 use serde::{Deserialize, Serialize};
 use std::{io::Read, path::PathBuf};
 
@@ -32,7 +32,7 @@ impl ContainerPath {
             Some((directory, inside)) => find(&Root::open(&directory)?, &inside)?,
             None => find(&own, asked)?,
         }
-        .with_name(asked);
+        .with_name(if self.query.contents { "/" } else { asked });
         if !self.query.own && source.is_directory() {
             for (place, mount) in mounts.below(&relative(asked)) {
                 let subpath = mount.subpath.clone().unwrap_or_default();
@@ -46,8 +46,15 @@ impl ContainerPath {
         Ok(source)
     }
 
-    /// Unpacks an archive at this path. Each entry is written to the volume in which the container will see it.
-    pub fn unpack(&self, archive: impl Read) -> Result<()> {
+    /// Unpacks an archive at this path. Each entry is written to the volume in which the container will see it. The archive
+    /// may be compressed with gzip.
+    pub fn unpack(&self, mut archive: impl Read) -> Result<()> {
+        const GZIP: [u8; 2] = [0x1f, 0x8b];
+        let mut start = Vec::new();
+        let read = archive.by_ref().take(2).read_to_end(&mut start);
+        read.map_err(|error| Error::usage(format!("the archive cannot be read: {error}")))?;
+        let mut whole = start.as_slice().chain(archive);
+        let archive: &mut dyn Read = if start == GZIP { &mut flate2::read::MultiGzDecoder::new(whole) } else { &mut whole };
         unpack_with(&self.root()?, &self.mounts, &self.query.path, archive)
     }
 

@@ -69,7 +69,7 @@ names! {
     PlacementRules { group, avoid; strategy, per_server, require, servers, global, selectors, prefer, affinity, spread, tolerations }
     ContainerSpec { name, template, avoid, offers; server, address, hosts, power, restarts, grace, remove_on_exit, created }
     ContainerDefinition { template, avoid, offers; server, address, hosts, stopped }
-    ContainerRequest { spec; dry_run }
+    ContainerRequest { spec; annotations, dry_run }
     JobSpec {
         name, template, history, placement, offers, run, failed_settings, claimed;
         requests, relabelled, guard_failure,

@@ -98,7 +98,8 @@ pub async fn ps(session: &Session, args: PsArgs) -> Result<()> {
                     )
             }
             states => {
-                let own = [row.view.state.as_str(), row.view.diagnosed().state.as_str(), crate::docker::state::state(&row.view)];
+                let own =
+                    [row.view.state.as_str(), row.view.diagnosed().state.as_str(), dockermap::container::state::state(&row.view)];
                 states.iter().any(|state| own.contains(&state.as_str()))
             }
         };

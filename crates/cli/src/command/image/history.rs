@@ -1,9 +1,6 @@
 //! `roost image history`: lists the build steps of an image.
 
-use crate::{
-    docker::state,
-    output::{self, Column, ListArgs, column, go_template::Template},
-};
+use crate::output::{self, Column, ListArgs, column, go_template::Template};
 use api::{
     Result, Timestamp,
     error::printable,
@@ -11,6 +8,7 @@ use api::{
     path,
 };
 use clap::{ArgAction, Args};
+use dockermap::container::state;
 use serde::Serialize;
 use wire::client::Client;
 

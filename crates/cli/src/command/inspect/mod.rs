@@ -1,9 +1,6 @@
 //! `roost inspect`: prints JSON in Docker's format, for scripts that expect it.
 
-mod container;
-mod image;
-
-pub use container::{NETWORK, command_line, format_published_port};
+use dockermap::{container::inspect as container, image};
 
 use super::ls::DiskUsage;
 use crate::{
@@ -96,5 +93,62 @@ async fn inspect_one(client: &Client, name: &str, args: &InspectArgs) -> Result<
             Err(Error::not_found(format!("no container and no image {name}")))
         }
         Err(error) => Err(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::output::go_template::Template;
+    use api::view::ContainerDetail;
+    use dockermap::container::inspect::{command_line, to_docker_json};
+    use serde_json::json;
+
+    fn detail() -> ContainerDetail {
+        api::json::from_value(json!({
+            "name": "c1", "slot": 0, "kind": "app", "image": "nginx", "digest": "sha256:0a", "state": "running", "phase": "running",
+            "exit_code": 3, "started": 1_700_000_000_000_u64, "created": 1_700_000_000_000_u64, "revision": 0, "restarts": 2, "pid": 7,
+            "address": "10.0.1.2", "health": "healthy", "checked": true, "server": "s1", "publish": [], "labels": {}, "limits": {},
+            "template": {
+                "containers": [{
+                    "name": "main", "image": { "name": "nginx" }, "command": ["-x"], "env": { "A": "2" }, "restart": "on_failure",
+                    "mounts": [{ "source": "data", "target": "/data" }, { "source": "/srv", "target": "/srv", "read_only": true }],
+                    "limits": { "memory": 1024 },
+                }],
+                "publish": [{ "host": 8080, "container": 80 }, { "host": 8081, "container": 80 }], "labels": { "b": "c" },
+            },
+            "image_config": { "entrypoint": ["/nginx"], "command": ["-y"], "env": ["A=1", "B=1"], "labels": { "a": "b" } },
+        }))
+        .unwrap()
+    }
+
+    #[test]
+    fn fields_that_scripts_read() {
+        let shape = to_docker_json(&detail(), None);
+        for (template, said) in [
+            ("{{.Id}} {{.Name}} {{.RestartCount}} {{.Image}}", "c1 /c1 2 sha256:0a"),
+            ("{{.State.Status}} {{.State.Running}} {{.State.ExitCode}} {{.State.Pid}}", "running true 0 7"),
+            ("{{.State.Health.Status}} {{.State.StartedAt}}", "healthy 2023-11-14T22:13:20.000Z"),
+            ("{{.NetworkSettings.IPAddress}} {{.Config.Image}}", "10.0.1.2 nginx"),
+            ("{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}", "10.0.1.2"),
+            ("{{range .Mounts}}{{.Type}}:{{.Destination}}:{{.RW}} {{end}}", "volume:/data:true bind:/srv:false "),
+            (r#"{{(index (index .NetworkSettings.Ports "80/tcp") 0).HostPort}}"#, "8080"),
+            ("{{range $p, $conf := .HostConfig.PortBindings}}{{$p}} {{len $conf}}{{end}}", "80/tcp 2"),
+            ("{{range .Config.Env}}{{.}} {{end}}{{json .Config.Cmd}} {{.Path}}", "B=1 A=2 [\"-x\"] /nginx"),
+            (r#"{{index .Config.Labels "a"}}{{index .Config.Labels "b"}}"#, "bc"),
+            ("{{.HostConfig.RestartPolicy.Name}} {{.HostConfig.Memory}}", "on-failure 1024"),
+        ] {
+            let text =
+                Template::parse(template).and_then(|template| template.render(&shape)).unwrap_or_else(|error| error.message);
+            assert_eq!(text.trim_end_matches('\n'), said, "{template}");
+        }
+    }
+
+    #[test]
+    fn a_custom_entrypoint_discards_the_image_command() {
+        let mut detail = detail();
+        assert_eq!(command_line(&detail), ["/nginx", "-x"]);
+        let template = std::sync::Arc::make_mut(&mut detail.template);
+        (template.containers[0].entrypoint, template.containers[0].command) = (Some(vec!["/bin/sh".to_owned()]), None);
+        assert_eq!(command_line(&detail), ["/bin/sh"]);
     }
 }

@@ -24,12 +24,13 @@ use crate::{
     },
 };
 use api::{
-    Error, Name, Result, Span, Timestamp, path,
+    Error, Name, Result, Span, path,
     report::Phase,
-    spec::{ContainerSpec, NetworkMode, Offers, PodTemplate, Power},
+    spec::{ContainerSpec, NetworkMode, Power},
     view::{ChangeSummary, ContainerRequest, ContainerView},
 };
 use clap::Args;
+pub use dockermap::container::default_spec;
 use std::{net::Ipv4Addr, sync::Arc, time::Duration};
 use wire::client::Client;
 
@@ -141,7 +142,7 @@ pub async fn create(client: &Client, args: CreateArgs) -> Result<u8> {
     args.console.apply(&mut template, false);
     let spec = default_spec(name.clone(), template, Power::Off);
     let spec = with_address(ContainerSpec { server, remove_on_exit: args.rm, ..spec }, args.place.ip);
-    let request = args.making.complete_request(client, ContainerRequest { spec, dry_run: args.dry_run }).await?;
+    let request = args.making.complete_request(client, ContainerRequest::new(spec, args.dry_run)).await?;
     let launcher = Launcher::new(client);
     let created = async {
         let changed = args.making.create(&launcher, &request, args.timeout).await?;
@@ -173,24 +174,6 @@ fn reordered_command_line(verb: &str, typed: &PositionalArgs, subject: &Position
     Ok((!subject.flags.is_empty()).then(|| whole.collect()))
 }
 
-/// Returns a container with default settings.
-pub fn default_spec(name: Name, template: PodTemplate, power: Power) -> ContainerSpec {
-    ContainerSpec {
-        name,
-        template: Arc::new(template),
-        server: None,
-        address: None,
-        power,
-        restarts: 0,
-        grace: None,
-        avoid: Vec::new(),
-        hosts: Vec::new(),
-        offers: Offers::default(),
-        remove_on_exit: false,
-        created: Timestamp(0),
-    }
-}
-
 /// Sets `ip` as the container's address in the default network. If the container is only in named networks, sets it in the first
 /// of those instead.
 fn with_address(mut spec: ContainerSpec, ip: Option<Ipv4Addr>) -> ContainerSpec {
@@ -220,7 +203,7 @@ pub async fn run(client: &Client, args: RunArgs) -> Result<u8> {
     args.console.apply(&mut template, !args.detach);
     let spec = default_spec(name.clone(), template, Power::On);
     let spec = with_address(ContainerSpec { server, remove_on_exit: args.rm, ..spec }, args.place.ip);
-    let request = args.making.complete_request(client, ContainerRequest { spec, dry_run: args.dry_run }).await?;
+    let request = args.making.complete_request(client, ContainerRequest::new(spec, args.dry_run)).await?;
     let launcher = Launcher::new(client);
     let making = args.making.create(&launcher, &request, args.timeout);
     if args.dry_run {
@@ -242,7 +225,7 @@ pub struct Attendance {
 pub async fn run_spec(client: &Client, mut spec: ContainerSpec, flags: &CreateFlags, how: Attendance) -> Result<u8> {
     how.console.apply(Arc::make_mut(&mut spec.template), !how.detach);
     let watch = StartWatch { name: spec.name.clone(), remove: spec.remove_on_exit, timeout: DEFAULT_START_TIMEOUT };
-    let (launcher, request) = (Launcher::new(client), ContainerRequest { spec, dry_run: false });
+    let (launcher, request) = (Launcher::new(client), ContainerRequest::new(spec, false));
     how.attend(&launcher, flags.create(&launcher, &request, None), watch).await
 }
 

@@ -14,6 +14,7 @@ use api::{
     view::ServerView,
 };
 use clap::Args;
+use dockermap::container::generate_name;
 use wire::client::Client;
 
 /// The positional arguments of `run` and `create`, and `--name`.
@@ -71,7 +72,7 @@ impl PositionalArgs {
         };
         if form != Form::Named {
             let command = rest.strip_prefix(&["--".to_owned()]).map_or(rest.clone(), <[String]>::to_vec);
-            let name = self.name.clone().unwrap_or_else(|| generate_name(&first));
+            let name = self.name.clone().unwrap_or_else(|| generate_name(&first, &base::env::random_bytes::<2>()));
             return Ok(Positionals { name, image: first, command, flags: Vec::new() });
         }
         let SplitArgs { flags, words } = split_after_image(&rest[1..], command);
@@ -166,12 +167,4 @@ fn optional<T>(answer: Result<T>) -> Result<Option<T>> {
         Err(error) if matches!(error.kind, Kind::NotFound | Kind::Usage) => Ok(None),
         Err(error) => Err(error),
     }
-}
-
-/// Generates a container name from the last part of the image's name and four random hexadecimal digits.
-fn generate_name(image: &str) -> String {
-    let last = image.split('@').next().unwrap_or(image).rsplit('/').next().unwrap_or(image);
-    let stem: String = last.split(':').next().unwrap_or(last).chars().filter(char::is_ascii_alphanumeric).take(20).collect();
-    let [a, b] = base::env::random_bytes::<2>();
-    format!("{}-{a:02x}{b:02x}", stem.to_ascii_lowercase())
 }

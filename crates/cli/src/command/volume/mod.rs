@@ -11,7 +11,6 @@ pub use show::show_if_exists;
 
 use crate::{
     client::change::{Route, send_dry_run},
-    docker::filter,
     output::{self, message},
     parser::{flags::DryRunArgs, values::PairArg},
     progress::ProgressLine,
@@ -26,6 +25,7 @@ use api::{
     },
 };
 use args::{AddArgs, DeleteArgs, PruneArgs};
+use dockermap::filter;
 use serde::{Serialize, de::DeserializeOwned};
 use std::time::Duration;
 use wire::client::Client;

@@ -5,7 +5,7 @@ use crate::http::{
     monitoring::diagnostics::StatsQuery,
     query::{DryRun, RemoveQuery},
     workloads::{
-        containers::{RenameContainerRequest, StopQuery, WorkloadQuery},
+        containers::{RenameContainerRequest, StartQuery, StopQuery, WorkloadQuery},
         jobs::InstancesQuery,
         network_attach::{NetworkAttachRequest, SetAddressRequest},
         published_ports::PublishPortRequest,
@@ -41,7 +41,7 @@ pub const OPERATIONS: &[Operation] = &[
         .query::<RemoveQuery>()
         .json_response::<ChangeSummary>(),
     post("/v1/containers/{target}/start", "start_container", "Start a container")
-        .query::<DryRun>()
+        .query::<StartQuery>()
         .json_response::<ChangeSummary>(),
     post("/v1/containers/{target}/stop", "stop_container", "Stop a container")
         .query::<StopQuery>()
@@ -150,6 +150,10 @@ pub const OPERATIONS: &[Operation] = &[
     get("/v1/jobs", "list_jobs", "List jobs, without their runs").list_response::<JobView>().more_query::<InstancesQuery>(),
     post("/v1/jobs", "create_job", "Create a job").query::<DryRun>().request_body::<JobRequest>().json_response::<JobCreated>(),
     get("/v1/jobs/{name}", "show_job", "Show a job").watch_response::<JobView>().more_query::<InstancesQuery>(),
+    put("/v1/jobs/{name}", "put_job", "Create a job, or make it equal to a definition")
+        .query::<DryRun>()
+        .request_body::<service::jobs::PutJobRequest>()
+        .json_response::<ChangeSummary>(),
     delete("/v1/jobs/{name}", "delete_job", "Delete a job").query::<DryRun>().json_response::<ChangeSummary>(),
     post("/v1/jobs/{name}/scale", "scale_job", "Scale a job")
         .query::<DryRun>()

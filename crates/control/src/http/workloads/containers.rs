@@ -58,6 +58,12 @@ pub struct WorkloadQuery {
     /// Leave out the instances of jobs.
     #[serde(default)]
     standalone: bool,
+    /// List only the containers whose id in the Docker Engine API starts with this text.
+    #[serde(default)]
+    docker_id: Option<String>,
+    /// Add the fields of a container's details to each row, and leave out the containers that are being removed.
+    #[serde(default)]
+    detail: bool,
 }
 
 async fn list(
@@ -81,8 +87,16 @@ async fn list(
     let all = move |view: &ScopedState| {
         let mut all = view.containers(&selection);
         all.retain(|one| names.as_ref().is_none_or(|names| names.contains(&*one.name())));
+        if let Some(prefix) = &workloads.docker_id {
+            all.retain(|one| {
+                view.container_instance(one).is_some_and(|id| dockermap::identifier::instance_has_prefix(id, prefix))
+            });
+        }
         all
     };
+    if workloads.detail {
+        return Ok(list_response(&cluster, query, all, |view, one| view.container_detail(one)));
+    }
     Ok(list_response(&cluster, query, all, |view, one| view.container(one)))
 }
 
@@ -123,11 +137,32 @@ pub struct StopQuery {
     grace: Option<Span>,
 }
 
+/// The query parameters for starting a container.
+#[derive(Deserialize, JsonSchema)]
+pub struct StartQuery {
+    /// Report what would be done, without changing anything.
+    #[serde(default)]
+    dry_run: bool,
+    /// Hold back the output of a stopped container's first run for up to ten seconds, until a client attaches.
+    #[serde(default)]
+    attended: bool,
+    /// With `attended`, the width of that client's terminal.
+    #[serde(default)]
+    columns: Option<u16>,
+    /// With `attended`, the height of that client's terminal.
+    #[serde(default)]
+    rows: Option<u16>,
+}
+
 async fn start(
     Acting { subject: containers, actor }: Acting<Containers>,
     NamedTarget(target): NamedTarget,
-    Query(query): Query<DryRun>,
+    Query(query): Query<StartQuery>,
 ) -> JsonResult<ChangeSummary> {
+    if query.attended {
+        let client = api::spec::Foreground { size: query.columns.zip(query.rows) };
+        return Ok(Json(containers.start_attended(&actor, &target, client, query.dry_run).await?));
+    }
     Ok(Json(containers.start(&actor, &target, query.dry_run).await?))
 }
 

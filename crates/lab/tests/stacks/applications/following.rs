@@ -72,3 +72,18 @@ fn a_followed_branch_is_deployed_after_a_signed_webhook_or_a_poll() {
     serves("shop.test", "four");
     assert_eq!(ok(lab, "stack list -q").stdout, "shop\n");
 }
+
+#[test]
+fn the_output_of_a_failed_build_is_in_its_event_and_not_in_the_managers_log() {
+    let lab = &Lab::with_tiny(1);
+    let (source, _server) = (Source::new(lab, "shop"), serve(lab));
+    source.write("Dockerfile", "FROM tiny\nRUN echo token$((6 * 7)); exit 1\n");
+    source.commit("one");
+    ok(lab, "image share tiny");
+    lab.command(&words("secret add login")).stdin("ci:open").run().assert_code(0);
+    ok(lab, &format!("stack git shop --follow {URL} --login login --every 5s"));
+    eventually(TIMEOUT, "an event quotes the build", || ok(lab, "events -o json").stdout.contains("token42"));
+    let log = || fs::read_to_string(lab.server_dir("s1").join("lib/log/manager.log")).unwrap();
+    eventually(TIMEOUT, "the event is logged", || log().contains("is not deployed"));
+    assert!(!log().contains("token42"), "{}", log());
+}

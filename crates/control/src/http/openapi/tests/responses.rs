@@ -118,6 +118,7 @@ async fn responses_match_their_schemas() {
         ("post", "/v1/servers/{name}/drain", "/v1/servers/s2/drain?dry_run=true", Value::Null),
         ("patch", "/v1/servers/{name}", "/v1/servers/s2?dry_run=true", json!({"labels": {"disk": null, "a": "b"}})),
         ("post", "/v1/jobs", "/v1/jobs", json!({"base": "web", "name": "x", "count": 1, "template": plain, "dry_run": true})),
+        ("put", "/v1/jobs/{name}", "/v1/jobs/x?dry_run=true", json!({"definition": {"template": plain}})),
         ("post", "/v1/jobs/{name}/scale", "/v1/jobs/web/scale", json!({"count": 1, "dry_run": true})),
         ("post", "/v1/containers/{target}/rename", "/v1/containers/c2/rename?dry_run=true", json!({"to": "c9"})),
         (
@@ -171,7 +172,7 @@ async fn messages_of_agents_and_clients_match_their_schemas() {
     assert_round_trip::<AppRecord>(&mut described, "AppRecord", sample::app());
     assert_round_trip::<Report>(&mut described, "Report", sample::report());
     let spec = cached.state.containers.values().next().unwrap();
-    described.assert_matches_component("ContainerRequest", &ContainerRequest { spec: spec.as_ref().clone(), dry_run: true });
+    described.assert_matches_component("ContainerRequest", &ContainerRequest::new(spec.as_ref().clone(), true));
     // Fields with defaults may be omitted, according to both the type and the schema.
     assert_round_trip::<JobRequest>(&mut described, "JobRequest", json!({"base": "web", "count": -1}));
     assert_round_trip::<JobRequest>(

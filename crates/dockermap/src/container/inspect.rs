@@ -1,7 +1,8 @@
 //! Converts a container to the JSON of Docker's `GET /containers/{id}/json`, limited to the fields that scripts commonly read.
 //! Performs no I/O.
 
-use crate::docker::state;
+use super::state;
+use crate::time::ZERO as ZERO_TIME;
 use api::{
     Timestamp,
     cluster::server::ServerSpec,
@@ -13,8 +14,6 @@ use serde_json::{Map, Value, json};
 
 /// The name of the cluster's default network in Docker-style output.
 pub const NETWORK: &str = "roost";
-/// Go's zero time, which Docker prints for an event that has not happened.
-const ZERO_TIME: &str = "0001-01-01T00:00:00Z";
 
 /// Returns the complete `docker inspect` JSON for a container.
 pub fn to_docker_json(detail: &ContainerDetail, server: Option<&ServerSpec>) -> Value {
@@ -79,7 +78,7 @@ fn state_of(view: &ContainerView) -> Value {
     })
 }
 
-fn mounts(main: &ContainerTemplate) -> Value {
+pub(super) fn mounts(main: &ContainerTemplate) -> Value {
     let named = main.mounts.iter().map(|mount| {
         let is_bind = mount.source.starts_with('/');
         json!({
@@ -89,6 +88,7 @@ fn mounts(main: &ContainerTemplate) -> Value {
             "Destination": mount.target,
             "Mode": if mount.read_only { "ro" } else { "" },
             "RW": !mount.read_only,
+            "Propagation": if is_bind { "rprivate" } else { "" },
         })
     });
     let own = main
@@ -270,59 +270,4 @@ fn network(detail: &ContainerDetail, server: Option<&ServerSpec>) -> Value {
         "Ports": bindings(&detail.template.publish),
         "Networks": networks,
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::output::go_template::Template;
-
-    fn detail() -> ContainerDetail {
-        api::json::from_value(json!({
-            "name": "c1", "slot": 0, "kind": "app", "image": "nginx", "digest": "sha256:0a", "state": "running", "phase": "running",
-            "exit_code": 3, "started": 1_700_000_000_000_u64, "created": 1_700_000_000_000_u64, "revision": 0, "restarts": 2, "pid": 7,
-            "address": "10.0.1.2", "health": "healthy", "checked": true, "server": "s1", "publish": [], "labels": {}, "limits": {},
-            "template": {
-                "containers": [{
-                    "name": "main", "image": { "name": "nginx" }, "command": ["-x"], "env": { "A": "2" }, "restart": "on_failure",
-                    "mounts": [{ "source": "data", "target": "/data" }, { "source": "/srv", "target": "/srv", "read_only": true }],
-                    "limits": { "memory": 1024 },
-                }],
-                "publish": [{ "host": 8080, "container": 80 }, { "host": 8081, "container": 80 }], "labels": { "b": "c" },
-            },
-            "image_config": { "entrypoint": ["/nginx"], "command": ["-y"], "env": ["A=1", "B=1"], "labels": { "a": "b" } },
-        }))
-        .unwrap()
-    }
-
-    #[test]
-    fn fields_that_scripts_read() {
-        let shape = to_docker_json(&detail(), None);
-        for (template, said) in [
-            ("{{.Id}} {{.Name}} {{.RestartCount}} {{.Image}}", "c1 /c1 2 sha256:0a"),
-            ("{{.State.Status}} {{.State.Running}} {{.State.ExitCode}} {{.State.Pid}}", "running true 0 7"),
-            ("{{.State.Health.Status}} {{.State.StartedAt}}", "healthy 2023-11-14T22:13:20.000Z"),
-            ("{{.NetworkSettings.IPAddress}} {{.Config.Image}}", "10.0.1.2 nginx"),
-            ("{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}", "10.0.1.2"),
-            ("{{range .Mounts}}{{.Type}}:{{.Destination}}:{{.RW}} {{end}}", "volume:/data:true bind:/srv:false "),
-            (r#"{{(index (index .NetworkSettings.Ports "80/tcp") 0).HostPort}}"#, "8080"),
-            ("{{range $p, $conf := .HostConfig.PortBindings}}{{$p}} {{len $conf}}{{end}}", "80/tcp 2"),
-            ("{{range .Config.Env}}{{.}} {{end}}{{json .Config.Cmd}} {{.Path}}", "B=1 A=2 [\"-x\"] /nginx"),
-            (r#"{{index .Config.Labels "a"}}{{index .Config.Labels "b"}}"#, "bc"),
-            ("{{.HostConfig.RestartPolicy.Name}} {{.HostConfig.Memory}}", "on-failure 1024"),
-        ] {
-            let text =
-                Template::parse(template).and_then(|template| template.render(&shape)).unwrap_or_else(|error| error.message);
-            assert_eq!(text.trim_end_matches('\n'), said, "{template}");
-        }
-    }
-
-    #[test]
-    fn a_custom_entrypoint_discards_the_image_command() {
-        let mut detail = detail();
-        assert_eq!(command_line(&detail), ["/nginx", "-x"]);
-        let template = std::sync::Arc::make_mut(&mut detail.template);
-        (template.containers[0].entrypoint, template.containers[0].command) = (Some(vec!["/bin/sh".to_owned()]), None);
-        assert_eq!(command_line(&detail), ["/bin/sh"]);
-    }
 }

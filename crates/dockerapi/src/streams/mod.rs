@@ -1,0 +1,20 @@
+//! The routes that connect a client to a program's standard streams.
+
+mod attach;
+mod connection;
+mod exec;
+mod relay;
+
+use crate::route::{Route, route};
+use dockermap::container::exec::FIELDS;
+
+pub const ROUTES: &[Route] = &[
+    route!("POST /containers/{id}/attach", attach::attach),
+    route!("GET /containers/{id}/attach/ws", attach::attach),
+    route!("POST /containers/{id}/resize", attach::resize),
+    route!("POST /containers/{id}/exec", exec::create).body(FIELDS),
+    route!("POST /exec/{id}/start", exec::start).body(FIELDS).note("a command ends when its output can no longer be delivered"),
+    route!("POST /exec/{id}/resize", exec::resize),
+    route!("GET /exec/{id}/json", exec::inspect)
+        .note("the exit code of a command in the background is -1, and a new leader knows no earlier command"),
+];

@@ -1,0 +1,48 @@
+//! The settings that refer to another container: links and shared volumes.
+
+use api::{
+    Error, Result,
+    spec::{ContainerSpec, CopiedVolume, HostEntry},
+    view::{ContainerDetail, ContainerView},
+    volume::anonymous,
+};
+use std::{net::IpAddr, sync::Arc};
+
+/// Makes another container reachable under a name.
+pub fn add_host(spec: &mut ContainerSpec, view: &ContainerView, name: &str) -> Result<()> {
+    let Some(address) = view.address else {
+        return Err(Error::conflict(format!("container {} has no address yet, so nothing can be linked to it", view.name)));
+    };
+    // A fixed entry is enough, because a container keeps its address for as long as it exists.
+    let entry = HostEntry { name: name.to_owned(), address: Some(IpAddr::V4(address)) };
+    Arc::make_mut(&mut spec.template).naming.hosts.push(entry);
+    Ok(())
+}
+
+/// Splits `db:ro` into the container and whether its volumes are mounted read-only.
+pub fn parse_volumes_from(text: &str) -> (&str, bool) {
+    match text.rsplit_once(':') {
+        Some((target, "ro")) => (target, true),
+        Some((target, "rw" | "z" | "Z")) => (target, false),
+        _ => (text, false),
+    }
+}
+
+/// Mounts the volumes of another container at the same paths.
+pub fn share_volumes(spec: &mut ContainerSpec, detail: ContainerDetail, read_only: bool) {
+    let Some(theirs) = detail.template.containers.first() else { return };
+    let declared = detail.image_config.map(|config| config.volumes).unwrap_or_default();
+    // The volumes are on the other container's server, so default to that server.
+    spec.server = spec.server.take().or(detail.view.server);
+    if let Some(main) = Arc::make_mut(&mut spec.template).containers.first_mut() {
+        let new = theirs.mounts.iter().filter(|mount| !main.mounts.iter().any(|own| own.target == mount.target));
+        let mut new: Vec<_> = new.cloned().collect();
+        new.iter_mut().for_each(|mount| mount.read_only |= read_only);
+        let absolute = |path: &str| format!("/{}", base::rooted_dir::relative(path).display());
+        let paths = anonymous::paths(theirs, &declared).into_iter().filter(|path| !anonymous::is_covered(main, path));
+        let copies = paths.map(|path| CopiedVolume { from: detail.view.name.clone(), path: absolute(path), read_only });
+        let copies: Vec<_> = theirs.copied_volumes.iter().cloned().chain(copies).collect();
+        main.mounts.extend(new);
+        main.copied_volumes.extend(copies);
+    }
+}
