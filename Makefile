@@ -25,7 +25,8 @@ COVERAGE := -Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 -Cllv
 TESTS ?= $(shell expr $$(nproc) + 2)
 test-long: TESTS = $(shell expr $$(nproc) + 1)
 # Tests that this machine cannot run. They are reported as skipped.
-SKIP = $(if $(shell command -v dockerd),,--skip docker_pushes_and_pulls) $(if $(wildcard /sys/fs/cgroup/freezer),,--skip frozen::)
+SKIP = $(if $(shell command -v dockerd),,--skip docker_pushes_and_pulls) $(if $(wildcard /sys/fs/cgroup/freezer),,--skip frozen::) \
+	$(if $(shell command -v docker),,--skip engine_api)
 # The tests of `make check`. A unit test that needs root has a name that ends in `_as_root`, and `make test` runs ten times as many
 # seeds.
 CHECK := --workspace --lib --bins --test sim
@@ -160,6 +161,7 @@ bench: packages kube-tools build ## Benchmark the planner, Compose files, user-s
 	cargo bench $(LOCKED) --package roost-net --bench wireguard
 	@ROOST=$(RELEASE) bench/peers.sh
 	@ROOST=$(RELEASE) bench/compose.sh
+	@ROOST=$(RELEASE) bench/engine.sh
 	@ROOST=$(RELEASE) bench/push.sh
 	@ROOST=$(RELEASE) bench/manager.sh
 	@ROOST=$(RELEASE) bench/managers.sh
