@@ -156,6 +156,11 @@ const SETTINGS: &[Setting] = &[
     replaced!("command", main.command),
     replaced!("type", main.kind),
     replaced!("identity", main.identity),
+    Setting {
+        flags: "use-api-socket",
+        set: add_mounts,
+        reset: |to, _| part!(main to).mounts.retain(|mount| mount.docker_access().is_none()),
+    },
     replaced!("read-only", main.read_only),
     whole("health-cmd health-tcp health-http no-healthcheck", take_probe),
     timing!("health-interval", interval),

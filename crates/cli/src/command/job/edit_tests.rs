@@ -28,7 +28,7 @@ const EXAMPLES: &str = "--global; --group g; --per-server 2; --strategy spread; 
     --ulimit nofile=9; --sysctl net.a=1; --tmpfs /t; --network blue; --network-alias a; --hostname h; --domainname d --hostname h;
     --add-host h:10.0.0.1; --dns 10.0.0.1; --dns-search d; --dns-option ndots:2; --pid host; --ipc host; --uts host;
     --cgroupns host; --log-driver none; --log-opt max-file=5; --privileged; --nesting; --lxc a=b; --autostart-order 1;
-    --autostart-delay 9s --autostart-order 1; -n blue";
+    --autostart-delay 9s --autostart-order 1; --use-api-socket; -n blue";
 
 /// The flags of `job add` that are not one setting. The last three accept only the value that is in force anyway.
 const NOT_SETTINGS: [&str; 9] =
