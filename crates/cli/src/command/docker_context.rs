@@ -30,7 +30,7 @@ const FILES: [&str; 3] = ["ca.pem", "cert.pem", "key.pem"];
 
 /// Print a context for docker and other clients of its API
 ///
-/// Pipe the output into `docker context import roost -`. It contains a new key with your own rights in the selected project. The key
+/// Pipe the output into `docker context import NAME -`. It contains a new key with your own rights in the selected project. The key
 /// is listed and revoked like any token.
 ///
 /// Example: roost docker-context --dir certs --expires 30d
@@ -86,7 +86,7 @@ pub async fn run(client: &Client, args: DockerContextArgs, global: &Global) -> R
 
 fn check_destination(dir: Option<&Path>) -> Result<()> {
     if dir.is_none() && io::stdout().is_terminal() {
-        return Err(Error::usage("a context is an archive: pipe it into `docker context import roost -`, or use --dir"));
+        return Err(Error::usage("a context is an archive: pipe it into `docker context import NAME -`, or use --dir"));
     }
     match dir.into_iter().flat_map(|dir| FILES.map(|name| dir.join(name))).find(|file| file.exists()) {
         Some(file) => Err(Error::conflict(format!("{} exists already: use another directory", file.display()))),

@@ -12,9 +12,9 @@ const PLACEHOLDER_VALUE: &str = "7";
 /// The strings that end a command embedded in prose, unless they are inside quotes.
 const TERMINATORS: &[&str] = &[", ", "; ", " or ", " and ", " is ", " && ", " | ", " > ", "  ", ")", "`", "\n", "\\n", "…"];
 
-/// Words after `roost ` that do not start a user command: the names of internal processes, and words of ordinary sentences.
+/// Words after `roost ` that do not start a user command: the names of processes and certificates, and ordinary words.
 const NON_COMMAND_WORDS: &[&str] =
-    &["shim", "daemon", "manager", "agent", "store", "is", "running", "at", "authority", "sandbox:", "{}"];
+    &["shim", "daemon", "manager", "agent", "store", "is", "running", "at", "authority", "docker", "sandbox:", "{}"];
 
 /// Extracts the commands from a text. Each starts at `roost ` and ends at the first terminator outside quotes.
 fn extract_commands(text: &str) -> Vec<String> {

@@ -29,7 +29,7 @@ const SERVER_LABEL: &str = "roost.server";
 
 pub async fn create(call: Call) -> Reply {
     let (client, Decoded { value: request, mut warnings }) = (call.client(), call.decode::<CreateRequest>().await?);
-    let image = images::find(client, &request.image).await?;
+    let (image, networks) = tokio::try_join!(images::find(client, &request.image), networks::directory(client))?;
     if let Some(platform) = call.text("platform") {
         image.check_platform(platform)?;
     }
@@ -37,7 +37,7 @@ pub async fn create(call: Call) -> Reply {
     let name = name.unwrap_or_else(|| generate_name(&image.name, &random_bytes::<4>()));
     let mut draft = request.to_draft(identifier::to_name("container", &name)?, &image.name, &image.config)?;
     let endpoints = &request.networking_config.endpoints_config;
-    warnings.extend(networks::directory(client).await?.connect(&mut draft.spec, request.network_mode(), endpoints)?);
+    warnings.extend(networks.connect(&mut draft.spec, request.network_mode(), endpoints)?);
     draft.spec.server = draft.spec.template.labels.get(SERVER_LABEL).map(|server| server.parse()).transpose()?;
     refer_to_others(client, &request, &mut draft).await?;
     if draft.spec.server.is_none() && (draft.uses_its_server() || has_only_new_volumes(client, &draft).await) {

@@ -44,9 +44,13 @@ pub async fn list(call: Call) -> Reply {
     }
     let (names, any_state) =
         (filters.name_pattern()?, call.flag("all") || limit.is_some() || filters.values("status").count() > 0);
+    all.retain(|one| any_state || is_running(&one.view));
     all.retain(|one| {
+        if names.as_str().is_empty() {
+            return true;
+        }
         let name = format!("/{}", identifier::container_name(&one.view));
-        (any_state || is_running(&one.view)) && (names.is_match(&name) || names.is_match(&name[1..]))
+        names.is_match(&name) || names.is_match(&name[1..])
     });
     all.order_by_key(|one| std::cmp::Reverse(age(&one.view)));
     let selected = all.iter().map(shown).filter(|one| one.matches(&filters, &networks));

@@ -28,7 +28,9 @@ pub struct Message {
 
 /// Whether the container's program is known to exist.
 pub fn has_process(view: &ContainerView) -> bool {
-    !view.is_server_lost() && matches!(view.phase, Some(Phase::Running | Phase::Stopping | Phase::Frozen))
+    // A container that has exited is in the phase `Stopping` again while it is removed.
+    let is_stopping = view.phase == Some(Phase::Stopping) && view.pid.is_some();
+    !view.is_server_lost() && (is_stopping || matches!(view.phase, Some(Phase::Running | Phase::Frozen)))
 }
 
 /// Returns what has happened to a container between two states. A whole run may lie between them.
@@ -133,5 +135,34 @@ impl Message {
             event["from"] = json!(self.attributes.get("image"));
         }
         event
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_run_starts_and_dies_once() {
+        let view = |phase: &str, started: Option<u64>, pid: Option<u32>| -> Option<ContainerView> {
+            let row = json!({
+                "name": "c1", "slot": 1, "kind": "app", "image": "web", "state": phase, "phase": phase, "started": started, "pid": pid,
+                "revision": 0, "restarts": 0, "publish": [], "labels": {}, "limits": {},
+            });
+            Some(api::json::from_value(row).unwrap())
+        };
+        let states = [
+            None,
+            view("exited", None, None),
+            view("exited", Some(1), None),
+            view("running", Some(2), Some(7)),
+            view("running", Some(3), Some(8)),
+            view("stopping", Some(3), Some(8)),
+            view("exited", Some(3), None),
+            view("stopping", Some(3), None),
+            None,
+        ];
+        let seen = Vec::from_iter(states.windows(2).map(|pair| actions(pair[0].as_ref(), pair[1].as_ref()).join(" ")));
+        assert_eq!(seen, ["create", "start die", "start", "die start", "", "die", "", "destroy"]);
     }
 }

@@ -42,8 +42,8 @@ const IPAM_FIELDS: Table = &[
 ];
 const POOL_FIELDS: Table = &[
     ("Subnet", Differs("a network has one for each version of IP, and containers use the first /20")),
-    ("Gateway IPRange", Differs("only `macvlan` can choose them, and other drivers give a warning")),
-    ("AuxiliaryAddresses", Ignored("addresses cannot be reserved")),
+    ("Gateway IPRange", Differs("only `macvlan` can choose them, and other drivers accept only their defaults")),
+    ("AuxiliaryAddresses", Refused("addresses cannot be reserved")),
 ];
 
 #[derive(Debug, Default, Deserialize)]
@@ -182,10 +182,10 @@ impl NewNetwork {
             return Ok(());
         }
         if optional("Gateway", &pool.gateway)?.is_some_and(|asked| subnet.and_then(|own| own.hosts().next()) != Some(asked)) {
-            self.warnings.push("IPAM.Config.Gateway has no effect: the gateway has the subnet's first address".to_owned());
+            return Err(Error::usage("IPAM.Config.Gateway must be the subnet's first address"));
         }
         if !pool.range.is_empty() && pool.range != pool.subnet {
-            self.warnings.push("IPAM.Config.IPRange has no effect: containers get any free address".to_owned());
+            return Err(Error::usage("IPAM.Config.IPRange is not supported: containers get any free address of the subnet"));
         }
         Ok(())
     }

@@ -33,9 +33,11 @@ fn similar_names_stay_apart() {
 #[test]
 fn settings_that_do_not_apply_are_reported() {
     let warnings = |gateway: &str| {
-        create(&json!({"Name": "n", "IPAM": {"Config": [{"Subnet": "10.9.0.0/24", "Gateway": gateway}]}})).unwrap().warnings.len()
+        create(&json!({"Name": "n", "IPAM": {"Config": [{"Subnet": "10.9.0.0/24", "Gateway": gateway}]}}))
+            .ok()
+            .map(|new| new.warnings.len())
     };
-    assert_eq!((warnings("10.9.0.1"), warnings("10.9.0.254")), (0, 1));
+    assert_eq!((warnings("10.9.0.1"), warnings("10.9.0.254")), (Some(0), None));
     assert!(create(&json!({"Name": "n", "Options": {"com.docker.network.bridge.enable_icc": "false"}})).is_err());
     assert_eq!(create(&json!({"Name": "n", "Options": {"encrypted": ""}})).unwrap().spec.kind, NetworkType::Wireguard);
 }

@@ -98,6 +98,8 @@ const PROSE: &[&str] = &[
     "docs/README.md",
     "docs/catalogue.md",
     "docs/dependencies.md",
+    "docs/docker-api.md",
+    "docs/reference/docker-api.md",
     "docs/design/README.md",
     "docs/docker.md",
     "docs/resources.md",

@@ -147,11 +147,11 @@ fn queries_are_the_fields_of_what_handlers_read() {
     let names = |text: &str| -> BTreeSet<String> { text.split_whitespace().map(str::to_owned).collect() };
     assert_eq!(
         query("/v1/jobs", "get"),
-        names("watch changes limit offset after q state server sort scheduled brief first_slot last_slot")
+        names("watch changes prompt limit offset after q state server sort scheduled brief first_slot last_slot")
     );
     assert_eq!(query("/v1/containers/{target}", "delete"), names("force dry_run"));
     assert_eq!(query("/v1/containers/{target}/logs", "get"), names("follow since tail container previous instance grep"));
-    assert_eq!(query("/v1/containers/{target}/archive", "put"), names("path! container follow own"));
+    assert_eq!(query("/v1/containers/{target}/archive", "put"), names("path! container follow own contents"));
     assert_eq!(query("/v1/containers/{target}/kill", "post"), names("signal"));
     assert_eq!(query("/v1/images:import", "post"), names("name! server"));
     assert_eq!(query("/v1/images:build", "post"), names("server"));
