@@ -17,10 +17,10 @@ use dockermap::swarm::{FileSpec, NodeSpec, ServiceSpec};
 const NO_LOCK: &str = "the cluster has no unlock key";
 
 pub const ROUTES: &[Route] = &[
-    route!("GET /swarm", nodes::swarm).note("it has no join tokens, so use roost swarm join-token"),
+    route!("GET /swarm", nodes::swarm).note("it has no join tokens, so use `roost swarm join-token`"),
     Route::refused("POST /swarm/init", "this node is already part of a swarm, which is the Roost cluster"),
-    Route::refused("POST /swarm/join", "on the new server, run roost swarm join"),
-    Route::refused("POST /swarm/leave", "on the server, run roost swarm leave"),
+    Route::refused("POST /swarm/join", "on the new server, run `roost swarm join`"),
+    Route::refused("POST /swarm/leave", "on the server, run `roost swarm leave`"),
     Route::refused("POST /swarm/update", "the cluster has none of these settings"),
     Route::refused("GET /swarm/unlockkey", NO_LOCK),
     Route::refused("POST /swarm/unlock", NO_LOCK),
