@@ -25,7 +25,7 @@ use std::time::Duration;
 use tokio::{io::AsyncWriteExt as _, sync::watch};
 use wire::{Upgraded, client::Client, framing::frames::write_frame};
 
-/// How long a client may stay attached to a container that nobody starts. A client that has left cannot be told from one that waits.
+/// How long a client may wait for a container to start. The API cannot tell a disconnected client from one that closed its input.
 const START_TIMEOUT: Duration = Duration::from_secs(3600);
 /// How long a server may take to read the size of a terminal.
 const RESIZE_TIMEOUT: Duration = Duration::from_secs(2);
