@@ -27,10 +27,9 @@ test-long: TESTS = $(shell expr $$(nproc) + 1)
 # Tests that this machine cannot run. They are reported as skipped.
 SKIP = $(if $(shell command -v dockerd),,--skip docker_pushes_and_pulls) $(if $(wildcard /sys/fs/cgroup/freezer),,--skip frozen::) \
 	$(if $(shell command -v docker),,--skip engine_api)
-# The tests of `make check`. A unit test that needs root has a name that ends in `_as_root`, and `make test` runs ten times as many
-# seeds.
+# The tests of `make check`. A unit test that needs root has a name that ends in `_as_root`.
 CHECK := --workspace --lib --bins --test sim
-CHECK_SKIP := --skip _as_root --skip five_hundred_seeds
+CHECK_SKIP := --skip _as_root
 # The releases that the long tests upgrade from.
 RELEASES := befae8b 972971a0
 LONG := $(LOCKED) --workspace --run-ignored $(if $(ALL),all,only) $(if $(AREA),--filterset 'binary(=$(AREA))') -- $(SKIP) $(ONLY)

@@ -205,6 +205,7 @@ fn a_rejected_archive_kills_mmdebstrap() {
 }
 
 #[test]
+#[ignore = "long: downloads and unpacks Debian"]
 fn a_real_base_system() {
     let dir = tempfile::tempdir().unwrap();
     let store = ContentStore::open(options(&dir.path().join("images"))).unwrap();

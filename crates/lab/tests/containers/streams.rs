@@ -70,6 +70,7 @@ fn stalled_readers_lose_nothing_and_closed_readers_end_the_command() {
 }
 
 #[test]
+#[ignore = "long: waits for longer than a server may be silent"]
 fn a_reader_may_pause_for_longer_than_the_dead_server_timeout() {
     let lab = Lab::with_tiny(2);
     run_idle(&lab, "s2:c1");

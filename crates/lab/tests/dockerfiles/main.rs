@@ -59,6 +59,7 @@ fn print_rebuild_times(mut times: Vec<Duration>) {
 }
 
 #[test]
+#[ignore = "long: builds every Dockerfile with two builders"]
 fn images_match_those_of_buildah() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("dockerfiles");
     let (mut cases, mut table) = (Case::all(&folder), Table::read(&folder.join("README.md")));

@@ -10,6 +10,7 @@ use std::{fs, net::TcpListener};
 const ADD: &str = "add s2 asked@box -y --sudo-password-stdin --label disk=ssd";
 
 #[test]
+#[ignore = "long: copies and installs the whole binary over SSH"]
 fn a_machine_is_checked_added_and_deleted() {
     let fixture = Fixture::new();
     let packages = fixture.sh("dpkg-query --show");

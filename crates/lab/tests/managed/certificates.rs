@@ -77,6 +77,7 @@ fn assert_serves(lab: &Lab, front: &Frontend, name: &str) {
 }
 
 #[test]
+#[ignore = "long: repeats its steps with every proxy"]
 fn certificates_are_accepted_renewed_and_refused_alike_on_every_engine() {
     let lab = &start_frontends();
     issue(lab, "second", P256);

@@ -42,6 +42,7 @@ pub fn members(network: &str) -> Vec<String> {
 const TYPES: [&str; 4] = ["vxlan", "routed", "bgp", "wireguard"];
 
 #[test]
+#[ignore = "long: waits for three recoveries"]
 fn containers_stay_connected_after_a_partition_reboot_and_rejoin() {
     let lab = Lab::with_tiny(3);
     for network in TYPES {

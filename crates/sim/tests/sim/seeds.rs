@@ -34,6 +34,7 @@ fn the_first_fifty_seeds_keep_the_invariants_and_converge() {
 
 /// The seeds have the lowest priority, so that they use the processor time in which the sandbox tests wait.
 #[test]
+#[ignore = "long: takes ten minutes of processor time"]
 fn the_rest_of_five_hundred_seeds_keep_the_invariants_and_converge() {
     let (passed, output) = run(Command::new("nice").args(["-n", "19", PROGRAM, "50..500"]));
     assert!(passed && output.starts_with("0 of 450 seeds failed"), "{output}");

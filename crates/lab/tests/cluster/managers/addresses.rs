@@ -17,6 +17,7 @@ fn change_address(cluster: &Cluster, number: u8) {
 }
 
 #[test]
+#[ignore = "long: waits for several elections"]
 fn the_same_managers_continue_after_all_addresses_have_changed() {
     let cluster = &Cluster::up(4);
     cluster.write("s1", "early", 1);

@@ -125,6 +125,7 @@ fn kill_during_rollout(cluster: &Cluster) -> &'static str {
 }
 
 #[test]
+#[ignore = "long: waits until a manager is lost"]
 fn a_rollout_secrets_events_images_contexts_and_sessions_outlive_the_leaders_server() {
     let cluster = &Cluster::up(3);
     cluster.lab.command(&words("secret add word")).stdin("sesame").run().assert_code(0);

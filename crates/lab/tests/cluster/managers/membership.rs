@@ -129,6 +129,7 @@ fn back_up_and_restore(cluster: &Cluster, manager: &str) {
 }
 
 #[test]
+#[ignore = "long: waits for several elections"]
 fn a_witness_allows_a_takeover_an_emptied_manager_rejoins_and_a_backup_restores_the_cluster() {
     let cluster = &Cluster { lab: Lab::with_tiny(3) };
     cluster.lab.command(&words("secret add word")).stdin("sesame").run().assert_code(0);

@@ -21,6 +21,7 @@ fn wait_for(cluster: &Cluster, done: usize) -> ClusterUpgrade {
 }
 
 #[test]
+#[ignore = "long: needs every processor for more than a minute"]
 fn an_upgrade_survives_a_broken_binary_goes_back_halfway_and_lasts_over_a_reboot() {
     let cluster = Cluster::up(3);
     cluster.add_site("3");

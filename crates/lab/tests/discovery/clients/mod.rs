@@ -110,6 +110,7 @@ fn scraped_targets(lab: &Lab) -> Option<BTreeSet<String>> {
 }
 
 #[test]
+#[ignore = "long: runs three real clients"]
 fn haproxy_nginx_and_prometheus_find_exactly_the_service_instances() {
     let lab = cluster();
     lab.ok(&["addjob", "tiny", "2", "--name", "web", "--", "/bin/sh", "-c", SERVE]);
@@ -158,6 +159,7 @@ fn the_python_consul_library_works() {
 }
 
 #[test]
+#[ignore = "long: waits for several queries"]
 fn a_consul_agent_is_queried_with_a_token_over_tls() {
     let lab = Lab::up(1);
     let file = |name: &str| lab.files().join(name).display().to_string();

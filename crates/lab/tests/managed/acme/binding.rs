@@ -81,6 +81,7 @@ impl Setup {
 }
 
 #[test]
+#[ignore = "long: waits for a renewal"]
 fn a_ca_with_account_binding_issues_certificates_and_sets_the_time_of_their_renewal() {
     let setup = &Setup::start();
     a_missing_or_wrong_binding_is_reported(setup);

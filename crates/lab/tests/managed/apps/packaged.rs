@@ -16,6 +16,7 @@ fn apps_from_packages_are_installed_answer_and_keep_their_data() {
 }
 
 #[test]
+#[ignore = "long: installs packages"]
 fn a_small_app_from_packages_is_installed_and_answers() {
     install_and_check(&Lab::up(2), PACKAGED.iter().find(|(app, ..)| *app == "memcached").unwrap());
 }

@@ -35,6 +35,7 @@ fn request(lab: &Lab, query: &str, more: &[&str]) -> String {
 }
 
 #[test]
+#[ignore = "long: runs a real database with a replica"]
 fn the_api_promotes_a_replica_that_lacks_transactions_only_by_force() {
     let lab = &cluster(2, &["postgresql"]);
     let ann = with_replica_behind(lab, "postgresql");

@@ -11,6 +11,7 @@ fn mariadb_takes_settings_limits_and_tls() {
 }
 
 #[test]
+#[ignore = "long: restarts and restores a real PostgreSQL"]
 fn postgresql_takes_settings_and_restores_dumps() {
     use crate::dumps::postgresql_restores_a_newer_archive_and_grants_an_existing_database;
     lab::share!(

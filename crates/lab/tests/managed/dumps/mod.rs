@@ -108,6 +108,7 @@ fn ok_in_container(lab: &Lab, command: &str) -> Output {
 const BERLIN_SUMMER: &str = "SELECT CONVERT_TZ('2024-07-01 12:00:00', 'UTC', 'Europe/Berlin')";
 
 #[test]
+#[ignore = "long: restores into a real MariaDB"]
 fn mariadb_restores_a_dump_of_mysql() {
     let lab = &cluster(1, &["mariadb"]);
     let db = Instance::new(lab, "mysql");

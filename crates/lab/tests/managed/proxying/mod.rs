@@ -149,6 +149,7 @@ impl Frontend<'_> {
 }
 
 #[test]
+#[ignore = "long: sends every kind of request through each proxy"]
 fn sites_and_balancers_pass_http_alike() {
     let setup = Setup::new();
     let fronts = setup.start_frontends();

@@ -31,6 +31,7 @@ fn fetch(lab: &Lab, host: &str, path: &str) -> String {
 }
 
 #[test]
+#[ignore = "long: builds, scales and backs up an application"]
 fn a_folder_becomes_a_site_that_scales_is_backed_up_and_can_be_taken_back() {
     let lab = Lab::with_tiny(2);
     lab.import_app_image("nginx");

@@ -39,6 +39,7 @@ fn client(lab: &Lab, to: SocketAddr, host: &'static str) -> RequestLoop {
 }
 
 #[test]
+#[ignore = "long: keeps up a load for several rounds of scaling"]
 fn load_through_haproxy_takes_a_job_up_and_down_again_without_a_failed_request() {
     let lab = &Lab::up(3);
     lab.import_app_image("haproxy");

@@ -84,6 +84,7 @@ fn check_states(lab: &Lab) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "long: repeats the test of a site with HAProxy"]
 fn a_hundred_first_requests_through_haproxy_wake_a_job_and_more_scale_it() {
     let lab = &cluster(&["haproxy"], "--health-tcp 80");
     ok(lab, "lb add haproxy s1 -n lb -b job:web:80 -p 80 --check /");

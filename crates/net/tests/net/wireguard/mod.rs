@@ -192,6 +192,7 @@ fn an_invalid_link_is_rejected() {
 /// Reruns three of this file's tests in a virtual machine, with the kernel's WireGuard at one end. If `ROOST_LONG` is set, reruns
 /// all of them.
 #[test]
+#[ignore = "long: repeats these tests in an emulated machine"]
 fn all_of_it_holds_with_the_kernels_own_wireguard() {
     if is_in_vm() {
         return;

@@ -34,6 +34,7 @@ fn machines(lab: &Lab) -> usize {
 }
 
 #[test]
+#[ignore = "long: keeps up a load while six servers run"]
 fn a_sandbox_grows_from_three_to_six_servers_under_load_and_shrinks_again() {
     let lab = Lab::with_tiny(3);
     // Each instance reserves more than half of a server.
