@@ -132,9 +132,9 @@ fn apply(ctx: &Arc<AgentContext>, mut observed: Observed, epochs: Option<&BTreeM
             state.pods.entry(*id).or_insert_with(|| Pod::new(PodRecord::new(id.to_string(), *kind))).record.kind = *kind;
         }
     }
-    let stale = |id: &InstanceId, pod: &Pod| {
-        pod.acting || epochs.is_some_and(|epochs| epochs.get(id).copied().unwrap_or(pod.epoch) != pod.epoch)
-    };
+    // A pod that was assigned during the observation began with epoch 0, and may have been started since.
+    let stale =
+        |id: &InstanceId, pod: &Pod| pod.acting || epochs.is_some_and(|epochs| epochs.get(id).copied().unwrap_or(0) != pod.epoch);
     let ids: Vec<InstanceId> = state.pods.iter().filter(|(id, pod)| !stale(id, pod)).map(|(id, _)| *id).collect();
     let skipped = ids.len() < state.pods.len();
     let mut touched = BTreeMap::new();
@@ -180,4 +180,24 @@ fn update(state: &mut State, id: InstanceId, status: Option<PodStatus>, now: Ins
 fn new_trackers(told: &Desired<'_>, state: &State, id: InstanceId) -> Vec<health::Tracker> {
     let healthy = state.pods.get(&id).is_some_and(|pod| pod.was_healthy_before_adoption());
     health::trackers(told.template, healthy)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::test_bed::{POD_ID, TestBed};
+    use model::report::Phase;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_pod_that_was_assigned_and_started_during_an_observation_stays_up() {
+        let bed = TestBed::new();
+        let agent = bed.agent().await;
+        let ctx = &agent.engine.0;
+        let epochs = ctx.lock().epochs();
+        let observed = observe(ctx).await.unwrap();
+        agent.assign(1, |_| ()).await;
+        agent.wait_for_phase(POD_ID, Phase::Running).await;
+        assert!(apply(ctx, observed, Some(&epochs)), "the pod is skipped");
+        assert!(ctx.lock().pods[&POD_ID].is_up());
+    }
 }
