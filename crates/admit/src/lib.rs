@@ -3,6 +3,7 @@
 //! *Invariant:* everything here is a pure function of the cluster state and a request. Validation errors are reported together.
 
 pub mod access;
+pub mod custom;
 mod frontend;
 pub mod project;
 pub mod resource;
@@ -13,7 +14,7 @@ mod workload;
 
 pub use access::{Actor, Verb, audit, identity, rate_limit};
 pub use frontend::{backends, https, site_limits, sites};
-pub use resource::{manifests, resource_rights, secret_values, shared_capacity};
+pub use resource::{manifests, resource_rights, secret_values, shared_capacity, webhooks};
 pub use server::{limits, managers, worker};
 use workload::mounts;
 pub use workload::{

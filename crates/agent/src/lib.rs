@@ -158,7 +158,7 @@ pub async fn run(options: Options, drivers: Drivers, changed: ChangedReceiver, s
     if let Some(stored) = &engine.0.lock().assignment {
         manager.learn(stored);
     }
-    engine.0.identity_sockets.serve(identity::routes::for_pods(Arc::clone(&manager)));
+    serve_identities(&engine, Arc::clone(&manager), &scope);
     scope.component("leader search", Search::new(Arc::clone(&manager), Arc::clone(&options.follow), scope.clone()).run());
     let router = http_api::router(&engine).layer(axum::Extension(Arc::clone(&manager))).layer(axum::Extension(member));
     let renewal = manager::certificate_renewal::Renewal::new(&options, Arc::clone(&manager));
@@ -182,6 +182,14 @@ pub async fn run(options: Options, drivers: Drivers, changed: ChangedReceiver, s
     scope.component("session", session.run());
     scope.stopping().await;
     Ok(())
+}
+
+/// Starts to serve the identity sockets and the service accounts of pods.
+fn serve_identities(engine: &Engine, manager: Arc<ManagerLocation>, scope: &Scope) {
+    engine.0.identity_sockets.serve(identity::routes::for_pods(Arc::clone(&manager)));
+    scope.critical_job("relay of the Kubernetes API", identity::api_relay::run(Arc::clone(&engine.0), Arc::clone(&manager)));
+    let issuer = Arc::new(move || (manager.link().client, manager.identity.current().authority.clone()));
+    scope.critical_job("service accounts", identity::accounts::watch_renewals(Arc::clone(&engine.0), issuer));
 }
 
 /// Starts the components that work without a manager: backend health checks, and the local socket for commands on this server's

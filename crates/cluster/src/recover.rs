@@ -21,7 +21,7 @@ use api::{
     collections::CollectMap as _,
     image::ImageRecord,
     report::strays::LostIds,
-    resource::{Record, Spec},
+    resource::{Manifest, Record, Spec},
     spec::ContainerSpec,
 };
 use bytes::Bytes;
@@ -100,7 +100,23 @@ impl RecoveredStore {
         make_only_manager(state, &manager.name);
         notes.extend(self.pause_backups());
         notes.extend(self.pause_fleets());
+        notes.extend(self.keep_dependents());
         Ok(notes)
+    }
+
+    /// Keeps the Kubernetes objects that belong to a node or a pod, because the recovery itself removes or replaces those owners.
+    fn keep_dependents(&mut self) -> Vec<String> {
+        let mut notes = Vec::new();
+        for record in self.state.records.clone().all() {
+            let Some(manifest) = Manifest::of(record).filter(|manifest| manifest.follows_owners) else { continue };
+            let mut owners = manifest.document["metadata"]["ownerReferences"].as_array().into_iter().flatten();
+            if owners.any(|owner| owner["apiVersion"] == "v1" && (owner["kind"] == "Node" || owner["kind"] == "Pod")) {
+                let kept = Manifest { follows_owners: false, owners_writer: None, ..manifest.clone() };
+                self.state.records.insert(Arc::new(Record { spec: kept.into(), ..Record::clone(record) }));
+                notes.push(format!("manifest {} is no longer deleted with its node or pod", record.name));
+            }
+        }
+        notes
     }
 
     /// Pauses all backups. A trial recovery must not write to the repositories of the real cluster or expire its restore points.

@@ -60,6 +60,8 @@ fn check_patch(kind: Kind, manifest: Value, patch: &Value) {
 
 fn write(kind: Kind, change: Change, current: Option<&Value>) -> kubeobject::Result<Value> {
     let request = Write {
+        definition: None,
+        is_status: false,
         resource: kind.preferred(),
         namespace: Some("default".to_owned()),
         name: Some("web".to_owned()),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use admit::access::Actor;
-use kubeobject::path::Target;
+use kubeobject::{path::Target, rbac::Attributes};
 use service::{Services, namespace_view::Namespaces};
 
 /// A request without its headers and body.
@@ -20,16 +20,32 @@ pub struct Call {
 impl Call {
     /// Reads the current revision of the cluster.
     pub fn namespaces(&self) -> Namespaces {
-        Namespaces::read(&self.services.cluster)
+        Namespaces::read(&self.services)
     }
 
     /// Returns the first value of a query parameter, unless it is empty.
     pub fn parameter(&self, key: &str) -> Option<&str> {
-        self.query.iter().find(|(name, _)| name == key).map(|(_, value)| value.as_str()).filter(|value| !value.is_empty())
+        parameter(&self.query, key)
     }
 
     /// Whether a Boolean query parameter is set. As in Kubernetes, every value but `0` and `false` is true.
     pub fn flag(&self, key: &str) -> bool {
-        self.parameter(key).is_some_and(|value| value != "0" && !value.eq_ignore_ascii_case("false"))
+        flag(&self.query, key)
     }
+}
+
+fn parameter<'a>(query: &'a [(String, String)], key: &str) -> Option<&'a str> {
+    query.iter().find(|(name, _)| name == key).map(|(_, value)| value.as_str()).filter(|value| !value.is_empty())
+}
+
+fn flag(query: &[(String, String)], key: &str) -> bool {
+    parameter(query, key).is_some_and(|value| value != "0" && !value.eq_ignore_ascii_case("false"))
+}
+
+/// Returns what a service account's bindings must allow for a request. It reads the query exactly as the handlers do.
+pub fn attributes(method: &str, target: &Target, query: &str) -> Attributes {
+    let query: Vec<_> = form_urlencoded::parse(query.as_bytes()).into_owned().collect();
+    let mut asked = Attributes::of(method, target);
+    asked.apply_query(flag(&query, "watch"), parameter(&query, "fieldSelector").unwrap_or_default());
+    asked
 }

@@ -1,6 +1,6 @@
 //! Adapts objects to a reader: its rights, its API version, and the form that its `Accept` header asks for.
 
-use kubeobject::{Failure, Kind, Reason, Result, convert, table};
+use kubeobject::{Failure, Kind, Reason, Result, convert, custom, table};
 use serde_json::{Value, json};
 use service::manifests::{needs_redaction, redact};
 
@@ -63,7 +63,7 @@ impl Presenter {
         self.form == Form::Object
             && self.call.target.resource.is_preferred()
             && self.kind() != Kind::Secret
-            && !needs_redaction(&found.source.actor)
+            && (self.kind().is_custom() || !needs_redaction(&found.source.actor))
     }
 
     /// Returns an object with exactly what the reader may see.
@@ -82,19 +82,37 @@ impl Presenter {
         Ok(object)
     }
 
+    /// Converts an object to the version of the request.
+    fn converted(&self, mut object: Value) -> Value {
+        let target = &self.call.target;
+        let Some(definition) = &target.definition else { return convert::from_preferred(target.resource, object) };
+        if !target.resource.is_preferred() {
+            custom::served(definition, target.resource, &mut object);
+        }
+        object
+    }
+
+    fn columns(&self) -> Value {
+        let target = &self.call.target;
+        target.definition.as_ref().map_or_else(|| table::columns(self.kind()), |own| custom::table::columns(own, target.resource))
+    }
+
     /// Converts an object to an item of a list, or to a row.
     fn item(&self, object: Value) -> Value {
         match self.form {
-            Form::Object => convert::from_preferred(self.call.target.resource, object),
+            Form::Object => self.converted(object),
             Form::Metadata(version) => only_metadata(version, object),
             Form::Table(version) => {
-                let cells = table::cells(self.kind(), &object, now_seconds());
+                let cells = match &self.call.target.definition {
+                    Some(definition) => custom::table::cells(definition, self.call.target.resource, &object, now_seconds()),
+                    None => Value::Array(table::cells(self.kind(), &object, now_seconds())),
+                };
                 let included = match self.call.parameter("includeObject") {
                     Some("None") => Value::Null,
-                    Some("Object") => convert::from_preferred(self.call.target.resource, object),
+                    Some("Object") => self.converted(object),
                     _ => only_metadata(version, object),
                 };
-                Value::from_iter([("cells", Value::Array(cells)), ("object", included)])
+                Value::from_iter([("cells", cells), ("object", included)])
             }
         }
     }
@@ -103,7 +121,7 @@ impl Presenter {
     pub fn single(&self, object: Value) -> Value {
         let Form::Table(version) = self.form else { return self.item(object) };
         let metadata = json!({"resourceVersion": object["metadata"]["resourceVersion"]});
-        let (columns, row) = (table::columns(self.kind()), self.item(object));
+        let (columns, row) = (self.columns(), self.item(object));
         json!({"kind": "Table", "apiVersion": version, "metadata": metadata, "columnDefinitions": columns, "rows": [row]})
     }
 
@@ -138,8 +156,9 @@ impl Presenter {
     /// Returns the text of a list up to its first item.
     pub fn list_start(&self, metadata: &Value) -> String {
         let (version, kind) = self.version_and_kind();
-        let rest = match self.form {
-            Form::Table(_) => format!(r#""kind":"Table","columnDefinitions":{},"rows""#, table::columns(self.kind())),
+        let rest = match (self.form, &self.call.target.definition) {
+            (Form::Object, Some(definition)) => format!(r#""kind":{},"items""#, definition.spec()["names"]["listKind"]),
+            (Form::Table(_), _) => format!(r#""kind":"Table","columnDefinitions":{},"rows""#, self.columns()),
             _ => format!(r#""kind":"{kind}List","items""#),
         };
         format!(r#"{{"apiVersion":"{version}","metadata":{metadata},{rest}:["#)

@@ -34,9 +34,10 @@ pub fn not_allowed() -> Failure {
 }
 
 pub fn with_warnings(mut response: Response, warnings: &[String]) -> Response {
-    let mut bytes = 0;
+    let earlier = response.headers().get_all(header::WARNING);
+    let (count, mut bytes) = (earlier.iter().count(), earlier.iter().map(HeaderValue::len).sum::<usize>());
     for (index, warning) in warnings.iter().enumerate() {
-        let is_full = index == MAX_WARNINGS || bytes > MAX_WARNINGS_BYTES;
+        let is_full = count + index >= MAX_WARNINGS || bytes > MAX_WARNINGS_BYTES;
         let text = if is_full { quote(&format!("further warnings omitted: {}", warnings.len() - index)) } else { quote(warning) };
         bytes += text.len();
         if let Ok(value) = HeaderValue::from_str(&text) {

@@ -1,9 +1,14 @@
-//! Answers a client's questions about its identity and its rights, by the rules that authorise its requests.
+//! Answers a client's questions about its identity, and about its own or another caller's rights, by the rules that authorise
+//! requests.
 
 use crate::Call;
-use admit::access::{Actor, Verb, kubernetes::Request};
-use api::{ClusterState, Error, Timestamp};
-use kubeobject::{Failure, Kind, Resource, Result, path::Target, resource::Origin};
+use admit::access::{
+    Actor, Verb, bindings,
+    kubernetes::{Request, user_info},
+};
+use api::{ClusterState, Error, Timestamp, project::ProjectScope};
+use kubeobject::rbac::{self, Attributes, items};
+use kubeobject::{Failure, Kind, Resource, Result, failure::Cause, path::Target, resource::Origin};
 use serde_json::{Value, json};
 
 /// The verbs of Kubernetes, each with its HTTP method.
@@ -23,9 +28,10 @@ pub fn answer(call: &Call, mut review: Value) -> Result<Value> {
     let (resource, spec) = (call.target.resource, review.get_mut("spec").map(Value::take).unwrap_or_default());
     let subject = Subject { state: call.services.cluster.state(), actor: &call.actor, now: Timestamp(base::env::now_millis()) };
     let status = match resource.kind {
-        Kind::SelfSubjectAccessReview => subject.access(&spec)?,
+        Kind::SelfSubjectAccessReview => subject.access(&question(resource.kind, &spec)?),
+        Kind::SubjectAccessReview | Kind::LocalSubjectAccessReview => about_another(subject, &call.target, &spec)?,
         Kind::SelfSubjectRulesReview => subject.rules(text(&spec["namespace"]))?,
-        _ => subject.identity(),
+        _ => json!({"userInfo": user_info(&call.actor)}),
     };
     let mut answer =
         json!({"apiVersion": resource.api_version, "kind": resource.kind.as_str(), "metadata": {}, "status": status});
@@ -33,6 +39,48 @@ pub fn answer(call: &Call, mut review: Value) -> Result<Value> {
         answer["spec"] = spec;
     }
     Ok(answer)
+}
+
+fn invalid(kind: Kind, field: &str, why: &str) -> Failure {
+    let cause = Cause { reason: "FieldValueInvalid", field: format!("spec.{field}"), message: format!("Invalid value: {why}") };
+    Failure::invalid(kind, "", vec![cause])
+}
+
+/// Returns the request that a review asks about.
+fn question(kind: Kind, spec: &Value) -> Result<Attributes> {
+    let (resource, other) = (&spec["resourceAttributes"], &spec["nonResourceAttributes"]);
+    if resource.is_object() == other.is_object() {
+        return Err(invalid(kind, "resourceAttributes", "give exactly one of resourceAttributes and nonResourceAttributes"));
+    }
+    let verb = text(resource.get("verb").unwrap_or(&other["verb"])).to_owned();
+    let [group, resource, subresource, namespace, name] =
+        ["group", "resource", "subresource", "namespace", "name"].map(|key| text(&resource[key]).to_owned());
+    Ok(Attributes { verb, group, resource, subresource, namespace, name, path: text(&other["path"]).to_owned() })
+}
+
+/// Answers for the user and the groups that a review names. As in Kubernetes, an account is only in the groups that are listed.
+fn about_another(caller: Subject<'_>, target: &Target, spec: &Value) -> Result<Value> {
+    let (kind, user, groups) = (target.resource.kind, text(&spec["user"]), items(&spec["groups"]));
+    let asked = question(kind, spec)?;
+    if user.is_empty() && groups.is_empty() {
+        return Err(invalid(kind, "user", "give a user or a group"));
+    }
+    if target.namespace.as_ref().is_some_and(|own| *own != asked.namespace) {
+        return Err(invalid(kind, "resourceAttributes.namespace", "must be the namespace of the review"));
+    }
+    if groups.iter().any(|group| group == "roost:admin" || group == "system:masters") {
+        return Ok(json!({"allowed": true}));
+    }
+    if user.is_empty() || rbac::parse_account(user).is_some() {
+        let subjects = groups.iter().map(|group| rbac::Subject::group(text(group))).chain([rbac::Subject::user(user)]);
+        let rules = bindings::rules(&caller.state, &Vec::from_iter(subjects), &asked.namespace);
+        return Ok(json!({"allowed": rules.iter().any(|rule| asked.matches(rule))}));
+    }
+    // Roost filters a person's list of all namespaces, and the program that asks would not.
+    let is_filtered = |actor: &Actor| asked.namespace.is_empty() && !actor.is_admin();
+    let person = Actor::for_user(&caller.state, user, ProjectScope::All, caller.now).ok().filter(|actor| !is_filtered(actor));
+    // A reason would tell which users exist.
+    Ok(json!({"allowed": person.is_some_and(|actor| Subject { actor: &actor, ..caller }.access(&asked)["allowed"] == true)}))
 }
 
 fn text(value: &Value) -> &str {
@@ -46,6 +94,8 @@ fn target(resource: &'static Resource, namespace: &str, name: &str, subresource:
         name: Some(name.to_owned()),
         subresource: (!subresource.is_empty()).then(|| subresource.to_owned()),
         watch: false,
+        definition: None,
+        rest: String::new(),
     }
 }
 
@@ -59,6 +109,8 @@ fn served(kind: Kind) -> Vec<(&'static str, Vec<&'static str>)> {
     };
     let mut all = vec![("", own)];
     all.extend(kind.is_scalable().then(|| ("scale", vec!["get", "patch", "update"])));
+    all.extend((kind == Kind::ServiceAccount).then(|| ("token", vec!["create"])));
+    all.extend(matches!(kind, Kind::Pod | Kind::Service).then(|| ("proxy", vec!["get", "patch", "update", "create", "delete"])));
     if kind == Kind::Pod {
         all.extend([("log", vec!["get"]), ("eviction", vec!["create"])]);
         all.extend(["exec", "attach", "portforward"].map(|name| (name, vec!["get", "create"])));
@@ -74,11 +126,6 @@ struct Subject<'a> {
 }
 
 impl Subject<'_> {
-    fn identity(&self) -> Value {
-        let name = self.actor.user.as_deref().map_or_else(|| self.actor.to_string(), api::user::shown_name);
-        json!({"userInfo": {"username": name, "groups": [format!("roost:{}", self.actor.role), "system:authenticated"]}})
-    }
-
     fn may(&self, verb: &str, mut target: Target) -> api::Result<()> {
         if verb == "*" {
             return VERBS.iter().try_for_each(|(verb, _)| self.may(verb, target.clone()));
@@ -92,38 +139,39 @@ impl Subject<'_> {
         self.actor.may(Verb::Administer).or_else(|_| request.authorise(&self.state, self.actor, self.now).map(drop))
     }
 
-    fn may_use_resource(&self, asked: &Value) -> api::Result<()> {
-        let (group, plural) = (text(&asked["group"]), text(&asked["resource"]));
+    fn may_use_resource(&self, asked: &Attributes) -> api::Result<()> {
+        let (group, plural) = (asked.group.as_str(), asked.resource.as_str());
         // k9s asks for the subresource `logs`.
-        let subresource = if asked["subresource"] == "logs" { "log" } else { text(&asked["subresource"]) };
-        match Resource::all().find(|one| one.plural == plural && (one.group() == group || group == "*")) {
-            Some(one) => {
-                self.may(text(&asked["verb"]), target(one, text(&asked["namespace"]), text(&asked["name"]), subresource))
-            }
+        let subresource = if asked.subresource == "logs" { "log" } else { &asked.subresource };
+        let custom = || Some(admit::custom::definition(&self.state, &format!("{plural}.{group}"))?.kind().preferred());
+        match Resource::all().find(|one| one.plural == plural && (one.group() == group || group == "*")).or_else(custom) {
+            Some(one) => self.may(&asked.verb, target(one, &asked.namespace, &asked.name, subresource)),
             None if plural == "*" => self.actor.may(Verb::Administer),
             // A client that is denied does not start to watch the resource.
             None => Err(Error::not_found("this resource is not served")),
         }
     }
 
-    fn access(&self, spec: &Value) -> Result<Value> {
-        let (resource, other) = (&spec["resourceAttributes"], &spec["nonResourceAttributes"]);
-        let decision = match (resource.is_object(), other.is_object()) {
-            (true, false) => self.may_use_resource(resource),
-            (false, true) => {
-                self.actor.may(admit::access::route(&text(&other["verb"]).to_uppercase(), text(&other["path"])).verb)
-            }
-            _ => return Err(Failure::bad_request("give exactly one of resourceAttributes and nonResourceAttributes")),
+    fn access(&self, asked: &Attributes) -> Value {
+        let decision = match self.actor.account() {
+            Some(account) => return json!({"allowed": account.allows(&self.state, asked)}),
+            None if asked.path.is_empty() => self.may_use_resource(asked),
+            None => self.actor.may(admit::access::route(&asked.verb.to_uppercase(), &asked.path).verb),
         };
-        Ok(decision.map_or_else(|error| json!({"allowed": false, "reason": error.message}), |()| json!({"allowed": true})))
+        decision.map_or_else(|error| json!({"allowed": false, "reason": error.message}), |()| json!({"allowed": true}))
     }
 
     fn rules(&self, namespace: &str) -> Result<Value> {
         if namespace.is_empty() {
             return Err(Failure::bad_request("the review names no namespace"));
         }
-        let mut rules = Vec::new();
-        for resource in Kind::ALL.iter().map(|kind| kind.preferred()) {
+        if let Some(account) = self.actor.account() {
+            let all = account.rules(&self.state, namespace).into_iter();
+            let (rules, paths): (Vec<_>, Vec<_>) = all.partition(|rule| items(&rule["nonResourceURLs"]).is_empty());
+            return Ok(json!({"resourceRules": rules, "nonResourceRules": paths, "incomplete": false}));
+        }
+        let (mut rules, custom) = (Vec::new(), admit::custom::definitions(&self.state));
+        for resource in Kind::ALL.iter().copied().chain(custom.iter().map(|one| one.kind())).map(Kind::preferred) {
             for (subresource, mut verbs) in served(resource.kind) {
                 verbs.retain(|verb| self.may(verb, target(resource, namespace, "", subresource)).is_ok());
                 if !verbs.is_empty() {

@@ -2,7 +2,7 @@
 
 use axum::{http::StatusCode, response::Response};
 use kubeobject::failure::Cause;
-use kubeobject::{Failure, Reason, Result, patch, selector::Labels, write::Change};
+use kubeobject::{Failure, Kind, Reason, Result, patch, selector::Labels, write::Change};
 use serde_json::{Value, json};
 use service::manifests::Scaling;
 
@@ -10,19 +10,19 @@ use crate::cache::{Cache, Found};
 use crate::{Call, read::look_up, reply, write::is_dry_run};
 
 pub async fn get(cache: &Cache, call: &Call, name: &str) -> Result<Response> {
-    Ok(reply::json(StatusCode::OK, &scale_of(&look_up(cache, call, name).await?.found?)))
+    Ok(reply::json(StatusCode::OK, &scale_of(call, &look_up(cache, call, name).await?.found?)))
 }
 
 pub async fn update(cache: &Cache, call: &Call, name: &str, change: Change) -> Result<Response> {
     let (kind, dry_run) = (call.target.resource.kind, is_dry_run(call)?);
     let lookup = look_up(cache, call, name).await?;
-    let mut current = scale_of(&lookup.found?);
+    let mut current = scale_of(call, &lookup.found?);
     let (wanted, is_conditional) = match change {
         Change::Create(body) | Change::Replace(body) => (body, true),
         // A JSON patch can test the current values.
         Change::Patch(patch_type, body) => {
             let is_conditional = body.is_array() || body["metadata"]["resourceVersion"].is_string();
-            (patch::apply(call.target.resource, patch_type, &current, &body)?, is_conditional)
+            (patch::apply(Kind::Deployment.preferred(), patch_type, &current, &body)?, is_conditional)
         }
     };
     let given = |key: &str| wanted["metadata"][key].as_str().filter(|text| !text.is_empty());
@@ -40,7 +40,20 @@ pub async fn update(cache: &Cache, call: &Call, name: &str, change: Change) -> R
     let version = given("resourceVersion").filter(|_| is_conditional).map(|version| {
         if current["metadata"]["resourceVersion"] == version { lookup.version.to_string() } else { version.to_owned() }
     });
-    call.services.manifests.scale(&call.actor, Scaling { kind, name: name.to_owned(), replicas, version }, dry_run).await?;
+    call.services
+        .manifests
+        .scale(
+            &call.actor,
+            Scaling {
+                kind,
+                replicas_path: custom_path(call, "specReplicasPath").map(str::to_owned),
+                name: name.to_owned(),
+                replicas,
+                version,
+            },
+            dry_run,
+        )
+        .await?;
     if dry_run {
         current["spec"]["replicas"] = replicas.into();
         return Ok(reply::json(StatusCode::OK, &current));
@@ -56,13 +69,27 @@ fn replicas_of(scale: &Value) -> Option<u32> {
     }
 }
 
-fn scale_of(found: &Found) -> Value {
+/// Returns a path such as `.spec.size` from the settings of a custom kind.
+fn custom_path<'a>(call: &'a Call, key: &str) -> Option<&'a str> {
+    call.target.definition.as_ref()?.subresource(call.target.resource, "scale")?[key].as_str()
+}
+
+fn scale_of(call: &Call, found: &Found) -> Value {
     let object = found.entry.object();
     let keys = ["name", "namespace", "uid", "resourceVersion", "creationTimestamp"];
-    let metadata = Value::from_iter(keys.map(|key| (key, object["metadata"][key].clone())));
-    let replicas = |part: &str| object[part]["replicas"].as_u64().unwrap_or(0);
+    let metadata = Value::from_iter(keys.into_iter().filter_map(|key| Some((key, object["metadata"].get(key)?.clone()))));
+    let custom = |key: &str| object.pointer(&custom_path(call, key)?.replace('.', "/"));
+    let is_custom = call.target.resource.kind.is_custom();
+    let replicas = |part: &str| {
+        let number = if is_custom { custom(&format!("{part}ReplicasPath")) } else { object[part].get("replicas") };
+        number.and_then(Value::as_u64).unwrap_or(0)
+    };
+    let selector = match is_custom {
+        true => custom("labelSelectorPath").and_then(Value::as_str).unwrap_or_default().to_owned(),
+        false => Labels::of_value(&object["spec"]["selector"]).to_string(),
+    };
     json!({
         "apiVersion": "autoscaling/v1", "kind": "Scale", "metadata": metadata, "spec": {"replicas": replicas("spec")},
-        "status": {"replicas": replicas("status"), "selector": Labels::of_value(&object["spec"]["selector"]).to_string()},
+        "status": {"replicas": replicas("status"), "selector": selector},
     })
 }

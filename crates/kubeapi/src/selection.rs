@@ -12,23 +12,33 @@ pub struct Selection {
     name: Option<String>,
     labels: Labels,
     fields: Fields,
+    /// The selected fields that a definition adds. The cache has no index of them.
+    custom_keys: Vec<String>,
 }
 
 impl Selection {
     pub fn of(call: &Call) -> Result<Self> {
         let kind = call.target.resource.kind;
         let fields = Fields::parse(call.parameter("fieldSelector").unwrap_or_default())?;
-        if let Some(key) = fields.keys().find(|key| !selectable_fields(kind).any(|known| known == preferred_key(key))) {
+        let defined = call.target.definition.iter().flat_map(|definition| definition.selectable_fields());
+        let custom_keys: Vec<_> = defined.filter(|known| fields.keys().any(|key| key == *known)).map(str::to_owned).collect();
+        let is_built_in = |key: &str| selectable_fields(kind).any(|known| known == preferred_key(key));
+        if let Some(key) = fields.keys().find(|key| !is_built_in(key) && !custom_keys.iter().any(|known| known == key)) {
             return Err(Failure::bad_request(format!("field label not supported: {key:.100}")));
         }
         let labels = Labels::parse(call.parameter("labelSelector").unwrap_or_default())?;
-        Ok(Self { name: call.target.name.clone(), labels, fields })
+        Ok(Self { name: call.target.name.clone(), labels, fields, custom_keys })
     }
 
     pub fn matches(&self, entry: &Entry) -> bool {
         self.name.as_deref().is_none_or(|name| name == &*entry.name)
             && self.labels.matches(|key| entry.labels.get(key))
-            && self.fields.matches(|key| entry.fields.get(preferred_key(key)))
+            && self.matches_fields(entry)
+    }
+
+    fn matches_fields(&self, entry: &Entry) -> bool {
+        let custom = (!self.custom_keys.is_empty()).then(|| entry.read_fields(&self.custom_keys));
+        self.fields.matches(|key| entry.fields.get(preferred_key(key)).or_else(|| custom.as_ref()?.get(key)))
     }
 }
 

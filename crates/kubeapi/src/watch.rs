@@ -195,13 +195,22 @@ impl Watch {
             }
             self.wait().await?;
             let now = base::env::timer();
-            self.has_ended = now >= self.deadline;
+            self.has_ended = now >= self.deadline || self.has_outdated_definition();
             if let Err(failure) = self.refresh().await {
                 self.fail(&failure);
             } else if self.presenter.call.flag("allowWatchBookmarks") && (self.has_ended || now >= self.next_bookmark) {
                 self.add_bookmark(json!({}));
             }
         }
+    }
+
+    /// Whether the definition of a custom kind has been changed or deleted. The client then starts a new watch.
+    fn has_outdated_definition(&self) -> bool {
+        let call = &self.presenter.call;
+        call.target.definition.as_ref().is_some_and(|old| {
+            let differs = |new: &Value| new["metadata"]["generation"] != old.document["metadata"]["generation"];
+            call.namespaces().definition(old.name()).is_none_or(|new| new.kind() != old.kind() || differs(&new.document))
+        })
     }
 
     fn encode_queue(&mut self) -> Result<Vec<u8>> {

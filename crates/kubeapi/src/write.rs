@@ -6,7 +6,7 @@ use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, Method, StatusCode, header};
 use axum::response::Response;
 use kubeobject::write::{Change, Validation, Write};
-use kubeobject::{Failure, Kind, Reason, Result, body, patch::PatchType};
+use kubeobject::{Failure, Kind, Reason, Result, body, patch::PatchType, path::Target};
 use serde_json::{Value, json};
 use service::manifests::{Deletion, needs_redaction, redact};
 
@@ -31,7 +31,16 @@ pub async fn read_body(request: Request) -> Result<Value> {
     let bytes = read.map_err(|_| Failure::bad_request("the body did not arrive in time"))?.map_err(|_| {
         Failure::new(Reason::RequestEntityTooLarge, format!("the body is incomplete or longer than {} bytes", body::MAX_BYTES))
     })?;
-    if bytes.is_empty() { Ok(Value::Null) } else { body::decode(header_text(&parts.headers, header::CONTENT_TYPE), &bytes) }
+    let content_type = header_text(&parts.headers, header::CONTENT_TYPE).to_ascii_lowercase();
+    if bytes.is_empty() {
+        Ok(Value::Null)
+    } else if content_type.contains("yaml") {
+        // Without optimisation, the deepest YAML needs over half of a thread's stack, which is more than a handler has left.
+        let decoded = base::supervise::Scope::blocking(move || body::decode(&content_type, &bytes)).await;
+        decoded.map_err(|message| Failure::new(Reason::InternalError, message))?
+    } else {
+        body::decode(&content_type, &bytes)
+    }
 }
 
 pub async fn read_change(request: Request) -> Result<Change> {
@@ -72,22 +81,48 @@ async fn read_write(call: &Call, request: Request) -> Result<Write> {
         None if agent.is_empty() => "unknown".to_owned(),
         None => agent.chars().take_while(|c| *c != '/' && !c.is_control()).take(MAX_MANAGER_CHARS).collect(),
     };
-    let target = call.target.clone();
-    Ok(Write { resource: target.resource, namespace: target.namespace, name: target.name, change, manager, force, validation })
+    let Target { resource, namespace, name, subresource, definition, .. } = call.target.clone();
+    let is_status = subresource.as_deref() == Some("status");
+    Ok(Write { resource, namespace, name, change, manager, force, validation, definition, is_status })
+}
+
+/// Turns a JSON patch's test of the `resourceVersion` into a precondition, because stored documents lack that field. Returns
+/// whether the patch had such a test.
+fn test_to_precondition(change: &mut Change) -> bool {
+    let Change::Patch(PatchType::Json, Value::Array(operations)) = change else { return false };
+    let Some(first) = operations.iter_mut().find(|one| one["path"] == "/metadata/resourceVersion") else { return false };
+    let is_test = first["op"] == "test" && first["value"].as_str().is_some_and(|text| text.parse::<u64>().is_ok());
+    if is_test {
+        first["op"] = "add".into();
+    }
+    is_test
 }
 
 /// Creates, replaces or patches an object, or adds ephemeral containers to a pod.
 pub async fn store(cache: &Cache, presenter: &Presenter, request: Request) -> Result<Response> {
     let call = &presenter.call;
-    let (dry_run, write) = (is_dry_run(call)?, read_write(call, request).await?);
-    let outcome = match call.target.subresource {
-        Some(_) => Box::pin(call.services.manifests.add_ephemeral(&call.actor, write, dry_run)).await?,
-        None => call.services.manifests.write(&call.actor, write, dry_run).await?,
+    let (dry_run, mut write) = (is_dry_run(call)?, read_write(call, request).await?);
+    let tests_version = test_to_precondition(&mut write.change);
+    let outcome = match call.target.subresource.as_deref() {
+        Some("ephemeralcontainers") => Box::pin(call.services.manifests.add_ephemeral(&call.actor, write, dry_run)).await,
+        _ => call.services.manifests.write(&call.actor, write, dry_run).await,
     };
+    // A failed test has the status 422, after which kopf waits for the newer object.
+    let outcome = outcome.map_err(|failure| match failure.reason {
+        Reason::Conflict if tests_version => Failure::new(Reason::Invalid, failure.message),
+        _ => failure,
+    })?;
     let mut object = outcome.document;
+    let status = if outcome.created { StatusCode::CREATED } else { StatusCode::OK };
+    // Controllers write many Events, and the cache would derive all those of the namespace for each.
+    if call.target.resource.kind == Kind::Event {
+        return Ok(reply::with_warnings(reply::json(status, &presenter.single(object)), &outcome.warnings));
+    }
     let Lookup { found, version } = look_up(cache, call, object["metadata"]["name"].as_str().unwrap_or_default()).await?;
     match found {
         Ok(found) if dry_run => complete_dry_run(call, &found, &mut object),
+        // With the version of a rival's later write, the holder's next renewal would overwrite that write.
+        Ok(found) if call.target.resource.kind == Kind::Lease && found.entry.object()["spec"] != object["spec"] => {}
         Ok(found) => object = presenter.permitted(&found)?,
         Err(_) if dry_run => {}
         Err(_) => set_version(&mut object, version),
@@ -95,7 +130,6 @@ pub async fn store(cache: &Cache, presenter: &Presenter, request: Request) -> Re
     if needs_redaction(&call.actor) {
         redact(call.target.resource.kind, &mut object);
     }
-    let status = if outcome.created { StatusCode::CREATED } else { StatusCode::OK };
     Ok(reply::with_warnings(reply::json(status, &presenter.single(object)), &outcome.warnings))
 }
 
@@ -160,7 +194,7 @@ impl<'a> Deleter<'a> {
         cache.current(&call, &Source::all(&call)).await.map(drop)
     }
 
-    async fn delete(&self, name: &str) -> Result<()> {
+    async fn delete(&self, name: &str) -> Result<Option<Value>> {
         let (kind, options) = (self.call.target.resource.kind, self.options.clone());
         let deletion = Deletion { kind, name: name.to_owned(), options, is_eviction: self.is_eviction };
         self.call.services.manifests.delete(&self.call.actor, deletion, self.dry_run).await
@@ -172,11 +206,11 @@ pub async fn delete(cache: &Cache, presenter: &Presenter, name: &str, body: Valu
     let deleter = Deleter::new(call, body)?;
     let before = look_up(cache, call, name).await?;
     deleter.load_pods(cache).await?;
-    match deleter.delete(name).await {
+    let marked = match deleter.delete(name).await {
         // Only the cache has the pod of a deleted workload.
-        Err(failure) if failure.reason == Reason::NotFound && resource.kind == Kind::Pod && before.found.is_ok() => {}
+        Err(failure) if failure.reason == Reason::NotFound && resource.kind == Kind::Pod && before.found.is_ok() => None,
         other => other?,
-    }
+    };
     let after = look_up(cache, call, name).await?;
     let is_forced = !deleter.dry_run && deleter.options["gracePeriodSeconds"] == 0;
     if is_forced && let Ok(found) = &after.found {
@@ -195,11 +229,23 @@ pub async fn delete(cache: &Cache, presenter: &Presenter, name: &str, body: Valu
             | Kind::Namespace
     );
     let remaining = after.found.ok().filter(|found| *found.entry.uid == *uid);
-    let answer = match remaining.or(before.found.ok()).filter(|_| returns_object) {
-        Some(found) => presenter.single(presenter.permitted(&found)?),
+    let answer = match remaining.or(before.found.ok()).filter(|_| returns_object || marked.is_some()) {
+        Some(found) => presenter.single(with_marks(presenter.permitted(&found)?, marked.as_ref())),
         None => success("details", json!({"name": name, "group": resource.group(), "kind": resource.plural, "uid": uid})),
     };
-    Ok(reply::json(StatusCode::OK, &answer))
+    let is_pending = marked.is_some() && deleter.options["orphanDependents"] == false;
+    Ok(reply::json(if is_pending { StatusCode::ACCEPTED } else { StatusCode::OK }, &answer))
+}
+
+/// Adds what a deletion has changed in the metadata. The cache lacks that after a dry run, and if the object has gone meanwhile.
+fn with_marks(mut object: Value, metadata: Option<&Value>) -> Value {
+    let metadata = metadata.filter(|_| !kubemap::finalizers::is_terminating(&object));
+    for key in ["deletionTimestamp", "deletionGracePeriodSeconds", "finalizers", "generation"] {
+        if let Some(value) = metadata.and_then(|metadata| metadata.get(key)) {
+            object["metadata"][key] = value.clone();
+        }
+    }
+    object
 }
 
 /// Tries to delete every selected object, and reports the first failure.
@@ -209,11 +255,12 @@ pub async fn delete_collection(cache: &Cache, presenter: Presenter, body: Value)
     let (page, mut first_failure) = (Page::select(cache, call).await?, None);
     deleter.load_pods(cache).await?;
     // A built-in object stays, as the default ServiceAccount does in Kubernetes, where it is created again at once.
-    let has_built_in = matches!(call.target.resource.kind, Kind::ServiceAccount | Kind::StorageClass | Kind::IngressClass);
+    let has_built_in =
+        matches!(call.target.resource.kind, Kind::ServiceAccount | Kind::StorageClass | Kind::IngressClass | Kind::ClusterRole);
     let is_expected = |failure: &Failure| {
         failure.reason == Reason::NotFound || has_built_in && failure.reason == Reason::Forbidden && failure.object.is_some()
     };
-    for found in &page.objects {
+    for found in page.objects.iter().filter(|found| crate::accounts::delete_provided(call, &found.entry.name).is_none()) {
         let deleted = deleter.delete(&found.entry.name).await;
         first_failure = first_failure.or(deleted.err().filter(|failure| !is_expected(failure)));
     }

@@ -10,7 +10,7 @@ use crate::status::document::without_nulls;
 /// The annotation of such a Pod, which holds a [`HostInstance`] with a local name.
 const HOST: &str = "roost/runs-beside";
 /// The fields of a pod's spec that also apply to its ephemeral containers.
-const INHERITED: [&str; 8] = [
+const INHERITED: [&str; 9] = [
     "nodeName",
     "dnsPolicy",
     "dnsConfig",
@@ -18,6 +18,7 @@ const INHERITED: [&str; 8] = [
     "securityContext",
     "imagePullSecrets",
     "serviceAccountName",
+    "automountServiceAccountToken",
     "enableServiceLinks",
 ];
 

@@ -5,6 +5,8 @@ pub mod claims;
 pub mod compile;
 pub mod ephemeral;
 pub mod fields;
+pub mod finalizers;
+pub mod ingress_class;
 pub mod names;
 pub mod pod_security;
 pub mod status;

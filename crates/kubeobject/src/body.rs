@@ -9,8 +9,8 @@ use crate::{
 
 /// The maximum size of a body or an object in bytes. Kubernetes has the same limit for bodies.
 pub const MAX_BYTES: usize = 3 << 20;
-/// The maximum number of nested lists and objects, which bounds recursion. The deepest objects have about 20.
-pub const MAX_DEPTH: usize = 48;
+/// The maximum number of nested lists and objects, which bounds recursion. The deepest definitions have about 35.
+pub const MAX_DEPTH: usize = 64;
 /// The maximum number of values in a document. A decoded value can need a hundred times the memory of its text.
 const MAX_VALUES: usize = 100_000;
 
@@ -132,7 +132,7 @@ mod tests {
         let reason = |content_type: &str, text: String| decode(content_type, text.as_bytes()).unwrap_err().reason;
         assert_eq!(reason("", " ".repeat(MAX_BYTES + 1)), Reason::RequestEntityTooLarge);
         assert_eq!(reason("", format!("[{}0]", "0,".repeat(MAX_VALUES))), Reason::RequestEntityTooLarge);
-        assert_eq!(reason("", "[".repeat(60) + &"]".repeat(60)), Reason::BadRequest);
+        assert_eq!(reason("", "[".repeat(70) + &"]".repeat(70)), Reason::BadRequest);
         let aliases = format!("a: &a {}\nb: [{}]", "x".repeat(50_000), "*a,".repeat(90));
         assert_eq!(reason("application/yaml", aliases), Reason::BadRequest);
         assert_eq!(reason("text/plain", "{}".into()), Reason::UnsupportedMediaType);

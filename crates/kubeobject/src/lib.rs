@@ -4,6 +4,7 @@
 
 pub mod body;
 pub mod convert;
+pub mod custom;
 pub mod defaults;
 pub mod discovery;
 pub mod failure;
@@ -13,11 +14,13 @@ pub mod patch;
 pub mod path;
 pub mod protobuf;
 pub mod quantity;
+pub mod rbac;
 pub mod resource;
 pub mod schema;
 pub mod selector;
 pub mod table;
 pub mod validate;
+pub mod webhook;
 pub mod write;
 
 pub use failure::{Failure, Reason, Result};

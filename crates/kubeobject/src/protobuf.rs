@@ -7,12 +7,12 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value};
 
 use crate::failure::{Failure, Result};
-use crate::schema::{Shape, Type, count_struct};
+use crate::schema::{Alternative, Shape, Type, count_struct, number};
 
 const PREFIX: &[u8] = b"k8s\0";
 
-/// The levels of nested structs. The deepest type needs about half of them.
-const MAX_DEPTH: usize = 24;
+/// The levels of nested structs. The deepest definitions need about half of them.
+const MAX_DEPTH: usize = 40;
 
 /// Returns the JSON that the client would have sent for the same object, without nulls.
 pub fn decode(body: &[u8]) -> Result<Value> {
@@ -57,8 +57,8 @@ enum Wire<'a> {
     Absent,
     Integer(u64),
     Bytes(&'a [u8]),
-    /// A number of fixed width, which no known field has.
-    Fixed,
+    /// A number of fixed width.
+    Fixed(&'a [u8]),
 }
 
 impl<'a> Wire<'a> {
@@ -67,12 +67,12 @@ impl<'a> Wire<'a> {
         let key = varint(input)?;
         let wire = match key & 7 {
             0 => Self::Integer(varint(input)?),
-            1 => take(input, 8).map(|_| Self::Fixed)?,
+            1 => Self::Fixed(take(input, 8)?),
             2 => {
                 let length = varint(input)?;
                 Self::Bytes(take(input, length)?)
             }
-            5 => take(input, 4).map(|_| Self::Fixed)?,
+            5 => Self::Fixed(take(input, 4)?),
             _ => return Err(malformed("a field has an unknown wire type")),
         };
         Ok((key >> 3, wire))
@@ -96,6 +96,11 @@ impl<'a> Wire<'a> {
             Self::Integer(value) => Ok(value as i64),
             _ => Err(malformed("a field is not an integer")),
         }
+    }
+
+    fn float(self) -> Result<f64> {
+        let bytes = if let Self::Fixed(bytes) = self { bytes.try_into().ok() } else { None };
+        bytes.map(f64::from_le_bytes).ok_or_else(|| malformed("a field is not a number"))
     }
 
     fn bytes(self) -> Result<&'a [u8]> {
@@ -163,6 +168,8 @@ impl Decoder {
             Shape::Bool => (wire.integer()? != 0).into(),
             Shape::Int32 => (wire.integer()? as i32).into(),
             Shape::Int64 => wire.integer()?.into(),
+            Shape::Float => number(wire.float()?),
+            Shape::Schema(alternative) => self.schema(alternative, wire)?,
             Shape::String => wire.text()?.into(),
             Shape::Bytes => STANDARD.encode(wire.bytes()?).into(),
             Shape::Quantity | Shape::Time | Shape::MicroTime if wire.bytes()?.is_empty() => shape.zero(),
@@ -188,6 +195,20 @@ impl Decoder {
         })
     }
 
+    /// Decodes a schema, or the message that holds either a schema or its alternative.
+    fn schema(&mut self, alternative: Alternative, wire: Wire) -> Result<Value> {
+        let message = match alternative {
+            Alternative::None => wire,
+            Alternative::Bool => wire.field(2)?,
+            Alternative::List(_) => wire.field(1)?,
+        };
+        match (alternative, message) {
+            (Alternative::Bool, Wire::Absent) => self.value(Shape::Bool, wire.field(1)?, None),
+            (Alternative::List(element), Wire::Absent) => self.repeated(element, wire, 2),
+            _ => Ok(self.object(Type::of_schemas().ok_or_else(|| malformed("its type is unknown"))?, message)?.into()),
+        }
+    }
+
     /// Appends one item, or several integers if they are packed.
     fn append(&mut self, shape: Shape, wire: Wire, items: &mut Vec<Value>) -> Result<()> {
         if let (Shape::Int32 | Shape::Int64, Wire::Bytes(mut packed)) = (shape, wire) {
@@ -202,10 +223,15 @@ impl Decoder {
 
     /// Decodes a map's value. A list is wrapped in a message there.
     fn map_value(&mut self, shape: Shape, wire: Wire) -> Result<Value> {
-        let Shape::List(element) = shape else { return self.value(shape, wire, None) };
+        if let Shape::List(element) = shape { self.repeated(element, wire, 1) } else { self.value(shape, wire, None) }
+    }
+
+    /// Decodes all occurrences of one field in a message.
+    fn repeated(&mut self, element: &'static str, wire: Wire, wanted: u64) -> Result<Value> {
         let (mut input, mut items) = (wire.bytes()?, Vec::new());
         while !input.is_empty() {
-            if let (1, item) = Wire::read(&mut input)? {
+            let (number, item) = Wire::read(&mut input)?;
+            if number == wanted {
                 self.append(Shape::parse(element), item, &mut items)?;
             }
         }
@@ -273,6 +299,18 @@ mod tests {
         ] {
             assert_eq!(decode(&body(api_version, kind, &message)).unwrap().pointer(pointer), Some(&expected), "{kind}");
         }
+    }
+
+    #[test]
+    fn the_schema_of_a_definition_is_decoded() {
+        let maximum = [&[0x49][..], &2.5_f64.to_le_bytes()].concat();
+        let unions = b"\xc2\x01\x05\x0a\x03\x2a\x01a\xf2\x01\x02\x08\x01".to_vec();
+        let message = nested(&[2, 7, 4, 1], &[nested(&[4], b""), nested(&[8, 1], b"[1]"), maximum, unions].concat());
+        let definition = decode(&body("apiextensions.k8s.io/v1", "CustomResourceDefinition", &message)).unwrap();
+        assert_eq!(
+            definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"],
+            json!({"default": [1], "maximum": 2.5, "items": {"type": "a"}, "additionalProperties": true})
+        );
     }
 
     #[test]

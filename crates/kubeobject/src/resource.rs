@@ -1,5 +1,8 @@
 //! The kinds that Roost serves, and the API versions of each.
 
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+
 /// Where the objects of a kind come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
@@ -27,18 +30,18 @@ macro_rules! kinds {
     ($($kind:ident $version:literal $plural:literal $namespaced:literal $origin:ident $short:expr;)*) => {
         /// The kind of a Kubernetes object.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        pub enum Kind { $($kind),* }
+        pub enum Kind { $($kind,)* Custom(&'static CustomKind) }
 
         impl Kind {
+            /// The built-in kinds.
             pub const ALL: &[Self] = &[$(Self::$kind),*];
 
             pub const fn as_str(self) -> &'static str {
-                match self { $(Self::$kind => stringify!($kind)),* }
+                match self { $(Self::$kind => stringify!($kind),)* Self::Custom(custom) => custom.kind }
             }
 
-            /// Returns the version in which objects are stored.
-            pub const fn preferred(self) -> &'static Resource {
-                match self {$(
+            const fn built_in(self) -> Result<&'static Resource, &'static CustomKind> {
+                Ok(match self {$(
                     Self::$kind => &Resource {
                         kind: Self::$kind,
                         api_version: $version,
@@ -47,7 +50,7 @@ macro_rules! kinds {
                         origin: Origin::$origin,
                         short_names: &$short,
                     },
-                )*}
+                )* Self::Custom(custom) => return Err(custom) })
             }
         }
     };
@@ -66,7 +69,7 @@ kinds! {
     PersistentVolumeClaim "v1" "persistentvolumeclaims" true Stored ["pvc"];
     PersistentVolume "v1" "persistentvolumes" false Stored ["pv"];
     ServiceAccount "v1" "serviceaccounts" true Stored ["sa"];
-    Event "v1" "events" true Derived ["ev"];
+    Event "v1" "events" true Stored ["ev"];
     LimitRange "v1" "limitranges" true Derived ["limits"];
     ResourceQuota "v1" "resourcequotas" true Derived ["quota"];
     DaemonSet "apps/v1" "daemonsets" true Stored ["ds"];
@@ -87,11 +90,23 @@ kinds! {
     ClusterRole "rbac.authorization.k8s.io/v1" "clusterroles" false Stored [];
     ClusterRoleBinding "rbac.authorization.k8s.io/v1" "clusterrolebindings" false Stored [];
     StorageClass "storage.k8s.io/v1" "storageclasses" false Stored ["sc"];
+    Lease "coordination.k8s.io/v1" "leases" true Stored [];
+    CustomResourceDefinition "apiextensions.k8s.io/v1" "customresourcedefinitions" false Stored ["crd", "crds"];
+    MutatingWebhookConfiguration "admissionregistration.k8s.io/v1" "mutatingwebhookconfigurations" false Stored [];
+    ValidatingWebhookConfiguration "admissionregistration.k8s.io/v1" "validatingwebhookconfigurations" false Stored [];
+    SubjectAccessReview "authorization.k8s.io/v1" "subjectaccessreviews" false Review [];
+    LocalSubjectAccessReview "authorization.k8s.io/v1" "localsubjectaccessreviews" true Review [];
+    TokenReview "authentication.k8s.io/v1" "tokenreviews" false Review [];
     SelfSubjectAccessReview "authorization.k8s.io/v1" "selfsubjectaccessreviews" false Review [];
     SelfSubjectRulesReview "authorization.k8s.io/v1" "selfsubjectrulesreviews" false Review [];
     SelfSubjectReview "authentication.k8s.io/v1" "selfsubjectreviews" false Review [];
     PodMetrics "metrics.k8s.io/v1beta1" "pods" true Derived [];
     NodeMetrics "metrics.k8s.io/v1beta1" "nodes" false Derived [];
+    PriorityClass "scheduling.k8s.io/v1" "priorityclasses" false Stored ["pc"];
+    // These have no objects. cert-manager and kube-state-metrics watch them.
+    APIService "apiregistration.k8s.io/v1" "apiservices" false Derived [];
+    CertificateSigningRequest "certificates.k8s.io/v1" "certificatesigningrequests" false Derived ["csr"];
+    VolumeAttachment "storage.k8s.io/v1" "volumeattachments" false Derived [];
 }
 
 /// The versions that are converted to and from the preferred ones, in the order of discovery.
@@ -126,9 +141,36 @@ impl Kind {
         Self::ALL.iter().copied().find(|kind| kind.as_str() == name)
     }
 
-    /// Returns the kind that an object names.
+    /// Returns the built-in kind that an object names. A custom kind can have the same name in another group.
     pub fn of(object: &serde_json::Value) -> Option<Self> {
-        Self::parse(object["kind"].as_str()?)
+        let group = object["apiVersion"].as_str().and_then(|version| version.split_once('/')).map_or("", |(group, _)| group);
+        Self::parse(object["kind"].as_str()?).filter(|_| is_built_in_group(group))
+    }
+
+    /// Returns the version in which objects are stored.
+    pub fn preferred(self) -> &'static Resource {
+        self.built_in().unwrap_or_else(|custom| custom.resource(custom.api_version))
+    }
+
+    /// Returns the word under which objects are stored: a built-in kind's name, or the name of a custom kind's definition.
+    pub const fn record_key(self) -> &'static str {
+        if let Self::Custom(custom) = self { custom.definition } else { self.as_str() }
+    }
+
+    /// Whether only the Kubernetes API writes the kind. A stack could not undo what its change or removal causes.
+    pub const fn needs_kubernetes_client(self) -> bool {
+        matches!(
+            self,
+            Self::Custom(_)
+                | Self::CustomResourceDefinition
+                | Self::MutatingWebhookConfiguration
+                | Self::ValidatingWebhookConfiguration
+                | Self::Event
+        )
+    }
+
+    pub const fn is_custom(self) -> bool {
+        matches!(self, Self::Custom(_))
     }
 
     /// Whether the kind has the subresource `scale`.
@@ -148,12 +190,65 @@ impl Kind {
     }
 
     const fn in_version(self, api_version: &'static str) -> Resource {
-        Resource { api_version, short_names: &[], ..*self.preferred() }
+        let (plural, is_namespaced, origin) = match self.built_in() {
+            Ok(own) => (own.plural, own.is_namespaced, own.origin),
+            Err(custom) => (custom.plural, custom.is_namespaced, Origin::Stored),
+        };
+        Resource { kind: self, api_version, plural, is_namespaced, origin, short_names: &[] }
+    }
+}
+
+/// Whether an API group cannot have custom kinds.
+pub fn is_built_in_group(group: &str) -> bool {
+    !group.contains('.') || Resource::all().any(|resource| resource.group() == group)
+}
+
+/// The names of a custom kind. They are interned for the life of the process, so that [`Kind`] can be copied. That takes about 300
+/// bytes for each version of a stored definition.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct CustomKind {
+    definition: &'static str,
+    kind: &'static str,
+    plural: &'static str,
+    /// The storage version, with the group.
+    api_version: &'static str,
+    is_namespaced: bool,
+}
+
+/// Custom kinds by their definition, kind, storage version and scope.
+type CustomKinds<'a> = BTreeMap<(&'a str, &'a str, &'a str, bool), &'static CustomKind>;
+
+static CUSTOM_KINDS: Mutex<CustomKinds<'static>> = Mutex::new(BTreeMap::new());
+static CUSTOM_RESOURCES: Mutex<BTreeMap<&CustomKind, Vec<&Resource>>> = Mutex::new(BTreeMap::new());
+
+impl CustomKind {
+    pub(crate) fn intern(definition: &str, kind: &str, api_version: &str, is_namespaced: bool) -> &'static Self {
+        let mut all = CUSTOM_KINDS.lock().unwrap_or_else(PoisonError::into_inner);
+        let known: &CustomKinds<'_> = &all;
+        if let Some(found) = known.get(&(definition, kind, api_version, is_namespaced)) {
+            return found;
+        }
+        let [definition, kind, api_version] = [definition, kind, api_version].map(|text| &*text.to_owned().leak());
+        let plural = definition.split('.').next().unwrap_or_default();
+        let new: &'static Self = Box::leak(Box::new(Self { definition, kind, plural, api_version, is_namespaced }));
+        all.insert((definition, kind, api_version, is_namespaced), new);
+        new
+    }
+
+    pub(crate) fn resource(&'static self, api_version: &str) -> &'static Resource {
+        let mut all = CUSTOM_RESOURCES.lock().unwrap_or_else(PoisonError::into_inner);
+        let versions = all.entry(self).or_default();
+        if let Some(found) = versions.iter().find(|one| one.api_version == api_version) {
+            return found;
+        }
+        let new: &'static Resource = Box::leak(Box::new(Kind::Custom(self).in_version(api_version.to_owned().leak())));
+        versions.push(new);
+        new
     }
 }
 
 impl Resource {
-    /// Returns every served resource, with the preferred versions first.
+    /// Returns every built-in resource, with the preferred versions first.
     pub fn all() -> impl Iterator<Item = &'static Self> {
         Kind::ALL.iter().map(|kind| kind.preferred()).chain(OTHER_VERSIONS)
     }
@@ -164,7 +259,7 @@ impl Resource {
     }
 
     pub fn is_preferred(&self) -> bool {
-        self.api_version == self.kind.preferred().api_version
+        self.api_version == self.kind.built_in().map_or_else(|custom| custom.api_version, |own| own.api_version)
     }
 
     /// Returns the API group, which is empty for the core group.

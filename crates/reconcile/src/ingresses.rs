@@ -1,6 +1,10 @@
 //! Serves the stored Ingresses once a web server exists for them, or their project has been given their host names.
 
-use api::{ClusterState, resource::Kind};
+use api::{
+    ClusterState,
+    project::ProjectId,
+    resource::{Kind, Manifest},
+};
 use base::supervise::Scope;
 use cluster::Cluster;
 use service::manifests::Manifests;
@@ -31,7 +35,8 @@ pub fn start(scope: &Scope, cluster: &Cluster, manifests: &Manifests) {
     });
 }
 
-/// Returns the projects, and the time of each web server's last change.
+/// Returns the projects, and the time of the last change of each web server and IngressClass.
 fn inputs(state: &ClusterState) -> (api::project::Projects, Vec<api::Timestamp>) {
-    (state.projects.clone(), state.records.of_kind(Kind::Webserver).map(|record| record.changed).collect())
+    let classes = Manifest::all(state, ProjectId::DEFAULT, "IngressClass").map(|(record, _)| record.changed);
+    (state.projects.clone(), state.records.of_kind(Kind::Webserver).map(|record| record.changed).chain(classes).collect())
 }

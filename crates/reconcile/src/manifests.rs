@@ -9,7 +9,7 @@ use base::{
     sync::IgnorePoison as _,
 };
 use cluster::{Cluster, clock};
-use service::manifests::{Agenda, Manifests, Task};
+use service::manifests::{Agenda, Collector, Manifests, Task};
 use std::{
     collections::BTreeMap,
     future::ready,
@@ -44,12 +44,33 @@ struct Reconciler {
 pub fn start(scope: &Scope, cluster: &Cluster, manifests: &Manifests) {
     let own =
         Reconciler { scope: scope.clone(), cluster: cluster.clone(), manifests: manifests.clone(), attempts: Arc::default() };
+    scope.component("collector", collect(cluster.clone(), manifests.clone()));
     scope.component("manifests", async move {
         // Which volumes exist is known from the servers' reports.
         own.cluster.wait_for_reports().await;
         let mut agenda = Agenda::default();
         reconcile::run(own.cluster.changed(), PERIOD, || ready(own.pass(&mut agenda, clock::now()))).await
     });
+}
+
+/// Runs the garbage collector until shutdown.
+async fn collect(cluster: Cluster, manifests: Manifests) -> Result<(), String> {
+    cluster.wait_for_reports().await;
+    let collector = tokio::sync::Mutex::new(Collector::default());
+    let pass = || async {
+        let mut collector = collector.lock().await;
+        match manifests.collect(&mut collector).await {
+            Ok(true) => Outcome::RequeueAfter(Duration::ZERO),
+            Ok(false) => {
+                collector.next_pass().map_or(Outcome::Done, |at| Outcome::RequeueAfter(at.since(clock::now()).duration()))
+            }
+            Err(error) => {
+                tracing::info!(%error, "cannot finish the deletion of a definition or a namespace yet");
+                Outcome::Failed
+            }
+        }
+    };
+    reconcile::run(cluster.changed(), PERIOD, pass).await
 }
 
 const fn is_pull(task: &Task) -> bool {

@@ -24,7 +24,7 @@ pub fn start(scope: &Scope, cluster: &Cluster, meters: &Arc<Meters>) {
 struct Planner {
     cluster: Cluster,
     meters: Arc<Meters>,
-    /// The cache's sequence number at the last run that needed no follow-up.
+    /// The cache's sequence number, without the changes of manifests, at the last run that needed no follow-up.
     planned_sequence: AtomicU64,
 }
 
@@ -32,12 +32,13 @@ impl Planner {
     /// Runs the planner, unless the cached state is unchanged since the last complete run.
     async fn pass(&self) -> Outcome {
         let cached = self.cluster.cached();
-        if self.planned_sequence.load(Ordering::Relaxed) == cached.sequence {
+        let sequence = cached.sequence - cached.manifest_changes;
+        if self.planned_sequence.load(Ordering::Relaxed) == sequence {
             return Outcome::Done;
         }
         let outcome = self.replan(&cached).await;
         if outcome == Outcome::Done {
-            self.planned_sequence.store(cached.sequence, Ordering::Relaxed);
+            self.planned_sequence.store(sequence, Ordering::Relaxed);
         }
         outcome
     }

@@ -16,10 +16,11 @@ const PERIOD: Duration = Duration::from_secs(600);
 /// Starts separate reconcilers for closing connections and for storing last uses, so that a slow disk delays no revocation.
 pub fn start(scope: &Scope, cluster: &Cluster, tokens: &Tokens) {
     let (own, usage) = (cluster.clone(), tokens.usage.clone());
-    let (identities, servers) = (tokens.identities.clone(), tokens.servers.clone());
+    let (identities, accounts, servers) = (tokens.identities.clone(), tokens.accounts.clone(), tokens.servers.clone());
     scope.component("token expiry", async move {
         let pass = || {
             identities.close_invalid_connections();
+            accounts.close_invalid_connections();
             servers.close_invalid_connections(&own);
             std::future::ready(close_invalid(&own, &usage))
         };

@@ -135,7 +135,7 @@ impl Services {
             heartbeats: Heartbeats::default(),
             report_bases: ReportBases::default(),
             runner: Runner::new(&operations),
-            manifests: Manifests::new(&cluster, &images, &volumes),
+            manifests: Manifests::new(&cluster, &agents, &images, &volumes),
             servers: Servers::new(&cluster, &authority, port),
             managers: Managers::new(&cluster, &agents, &authority, port),
             sso: Sso::new(&cluster, &tokens, &authority, port),

@@ -71,6 +71,9 @@ pub struct Actor {
     /// stores it, so that a rollback can restore what the change has dropped.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) stack_uses: Option<Arc<BTreeSet<String>>>,
+    /// The service account whose bindings give the caller its role.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) account: Option<Arc<super::bindings::Account>>,
     /// The identity that opened the calling console session, such as `root`. It is only shown, and gives no rights.
     #[serde(skip)]
     pub opened_by: Option<Arc<str>>,
@@ -124,6 +127,7 @@ impl Actor {
             root_allowed: false,
             deploys_stack: false,
             stack_uses: None,
+            account: None,
             opened_by: None,
             request: None,
         }

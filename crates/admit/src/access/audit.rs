@@ -1,6 +1,6 @@
 //! Decides which requests the audit log records, what it keeps of their paths, and who reads which entries.
 
-use crate::access::{Actor, Verb, is_open_path};
+use crate::access::{Actor, Verb, is_open_path, kubernetes::outline};
 use api::{
     ClusterState, Error, Result,
     cluster::{
@@ -11,7 +11,7 @@ use api::{
     path,
     project::ProjectScope,
 };
-use kubeobject::{Kind, path::Target};
+use kubeobject::{Kind, path::Target, resource::Origin};
 
 /// The longest text that is kept of anything that the caller chooses, in bytes.
 const MAX_TEXT: usize = 200;
@@ -47,9 +47,7 @@ impl Coverage {
             _ if route == path::DISCOVERY && is_from_host(record) => Self::Refusals,
             Verb::Exec | Verb::Secrets => Self::Before(AuditChain::Access),
             Verb::Agent | Verb::List => Self::Refusals,
-            // Kubernetes clients post their questions about their own rights.
-            Verb::Identify if kubeobject::path::is_kubernetes(route) => Self::Refusals,
-            _ if is_read => Self::Refusals,
+            _ if is_read || is_routine(&record.method, route) => Self::Refusals,
             _ if route == path::DISCOVERY || route.starts_with(path::SERVICES) => Self::Before(AuditChain::Change),
             _ if record.actor == ANONYMOUS => Self::SignIn,
             _ => Self::Change,
@@ -80,9 +78,17 @@ impl Coverage {
     }
 }
 
+/// Whether Kubernetes controllers make a request all the time: a review, an Event, a status, or the renewal of a Lease.
+fn is_routine(method: &str, route: &str) -> bool {
+    outline(route).is_some_and(|target| match (method, target.resource.kind) {
+        ("PUT" | "PATCH", Kind::Lease) | ("POST" | "PUT" | "PATCH", Kind::Event) => true,
+        _ => target.resource.origin == Origin::Review || target.subresource.as_deref() == Some("status"),
+    })
+}
+
 /// Returns the project that a path of the Kubernetes API names.
 pub fn kubernetes_project(route: &str) -> Option<String> {
-    let target = Target::parse(route)?;
+    let target = outline(route)?;
     target.namespace.or(target.name.filter(|_| target.resource.kind == Kind::Namespace)).as_deref().map(shortened)
 }
 

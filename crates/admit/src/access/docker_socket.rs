@@ -40,6 +40,10 @@ impl Actor {
     pub(super) fn may_use_socket(&self, template: &PodTemplate) -> Result<()> {
         match (template.docker_access().map(role_of), &self.role) {
             (None, _) | (_, Role::Admin) => Ok(()),
+            // A service account has its role only for one request.
+            _ if self.account.is_some() && !self.root_allowed => Err(Error::not_allowed(
+                "a service account may control a container with docker.sock only in a project that has the permission for root",
+            )),
             (Some(needed), Role::Project(own)) if *own >= needed => Ok(()),
             (Some(needed), own) => Err(Error::not_allowed(format!(
                 "the role {} may not control a container whose docker.sock has the role {}",

@@ -3,13 +3,16 @@
 mod actor;
 pub mod audit;
 pub mod audit_fields;
+pub mod bindings;
 mod docker_socket;
+mod escalation;
 pub mod identity;
 pub mod kubernetes;
 mod protected;
 pub mod rate_limit;
 mod roles;
 mod routes;
+mod service_account;
 mod stack_builds;
 mod stack_policies;
 mod stack_token;
@@ -17,6 +20,7 @@ mod stack_uses;
 mod table;
 
 pub use actor::{Actor, Caller};
+pub use escalation::ObjectChange;
 pub use protected::Protected;
 pub use roles::no_project;
 pub use routes::{Route, is_open_path, listed_route, names_workloads, route};

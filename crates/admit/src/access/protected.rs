@@ -42,7 +42,7 @@ fn templates(state: &ClusterState, project: ProjectId) -> Vec<(&Name, &PodTempla
         all.extend(revisions.into_iter().filter_map(|revision| Some((name, &**plan::template_of(job, revision)?))));
     }
     // A waiting manifest is completed with its writer's rights, whoever supplies its image, files and volumes.
-    let manifests = state.records.in_scope(Kind::Manifest, ProjectScope::One(project));
+    let manifests = Manifest::built_in(state, project);
     let waiting = manifests.filter_map(|record| Manifest::of(record)?.waiting.as_ref()?.job.as_ref());
     all.extend(waiting.map(|(name, template)| (name, &**template)));
     // The only host mount of a project's endpoint is the socket of that project.
@@ -54,9 +54,13 @@ impl Protected {
     pub fn from_actor(state: &ClusterState, actor: &Actor, project: ProjectId) -> Self {
         let mut found = Self::default();
         let mut open = if actor.is_admin() { Vec::new() } else { templates(state, project) };
+        let mut accounts = BTreeMap::new();
         for &(name, template) in &open {
+            let account = template.service_account.as_ref().map_or(Ok(()), |own| {
+                accounts.entry(own.name.as_str()).or_insert_with(|| actor.may_use_account(state, project, &own.name)).clone()
+            });
             let role = state.jobs.get(name).map_or(Ok(()), |job| actor.may_act_as(state, job));
-            if let Err(error) = actor.may_control(template).and(role).and(actor.may_observe(state, name)) {
+            if let Err(error) = actor.may_control(template).and(role).and(account).and(actor.may_observe(state, name)) {
                 found.workloads.insert(name.to_string(), error);
             }
         }
@@ -96,7 +100,7 @@ impl Protected {
         }
         let files = template.containers.iter().flat_map(|container| &container.files);
         for (kind, file) in
-            files.filter_map(|file| file.from.resource()).chain(template.bundles().map(|bundle| bundle.resource()))
+            files.filter_map(|file| file.from.resource()).chain(template.stored_bundles().map(|bundle| bundle.resource()))
         {
             self.files.insert((kind, file.clone()), refusal(kind.as_str(), file.as_str()));
         }
@@ -153,7 +157,10 @@ impl Actor {
         let name = job.run.as_ref().map_or(&job.name, |run| &run.job);
         let Some(holder) = state.users.get(&format!("{JOB}{name}")).filter(|_| !self.is_admin()) else { return Ok(()) };
         for (project, role) in &holder.roles {
-            if self.scope != ProjectScope::One(*project) || !matches!(self.role, Role::Project(own) if own >= *role) {
+            if self.scope != ProjectScope::One(*project)
+                || self.account.is_some()
+                || !matches!(self.role, Role::Project(own) if own >= *role)
+            {
                 let (own, role) = (&self.role, role.word());
                 return Err(Error::not_allowed(format!("the role {own} may not control job {name}, which has the role {role}")));
             }

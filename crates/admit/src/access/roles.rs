@@ -64,7 +64,9 @@ impl Actor {
     pub fn in_scope(&self, state: &ClusterState, scope: ProjectScope, now: Timestamp) -> Result<Self> {
         let mut actor = self.clone();
         actor.scope = scope;
-        if let Some(name) = &self.user {
+        if let Some(account) = self.account() {
+            actor = self.with_request_role(state, scope, account.allowed_request(state));
+        } else if let Some(name) = &self.user {
             let no_role = || Error::not_allowed(format!("{} has no role in this cluster", api::user::shown_name(name)));
             let user = state.users.get(name).cloned().or_else(|| docker_socket::user(name, now)).ok_or_else(no_role)?;
             actor.take_roles(state, &holders(state, &user, now));

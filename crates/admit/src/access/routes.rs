@@ -1,7 +1,7 @@
 //! The verb that each route requires, and whether it is about one project or the whole cluster.
 
 use super::{kubernetes, table::Verb};
-use kubeobject::path::{Target, is_kubernetes};
+use kubeobject::path::is_kubernetes;
 
 /// A method, a path and their verb. `*` matches any method or segment, `**` any remainder (even an empty one), and `a|b` either
 /// word. `{job}` matches the job of a deploy token.
@@ -162,7 +162,7 @@ pub struct Route<'a> {
 /// Returns what a request requires. A route without a row is for administrators only.
 pub fn route<'a>(method: &str, path: &'a str) -> Route<'a> {
     if is_kubernetes(path) {
-        return Route { verb: kubernetes::verb(method, Target::parse(path).as_ref()), job: None, per_project: false };
+        return Route { verb: kubernetes::verb(method, kubernetes::outline(path).as_ref()), job: None, per_project: false };
     }
     listed_route(method, path).unwrap_or(Route { verb: Verb::Administer, job: None, per_project: false })
 }

@@ -85,7 +85,7 @@ pub(super) fn of(state: &ClusterState, subject: &ObjectRef) -> Vec<Use> {
 
 fn of_pod(state: &ClusterState, name: &str, pod: &PodTemplate, offers: &Offers) -> Vec<Use> {
     let mut all: Vec<_> = pod.volumes().map(|name| volume(state, name)).collect();
-    all.extend(pod.bundles().map(|bundle| bundle.resource()).map(|(kind, name)| object(kind, name.as_str())));
+    all.extend(pod.stored_bundles().map(|bundle| bundle.resource()).map(|(kind, name)| object(kind, name.as_str())));
     for container in &pod.containers {
         all.extend(container.images().flat_map(image));
         all.extend(container.copied_volumes.iter().filter_map(|copy| Some(workload(state, copy.from.split('/').next()?))));

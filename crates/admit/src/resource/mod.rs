@@ -5,6 +5,7 @@ pub mod manifests;
 pub mod resource_rights;
 pub mod secret_values;
 pub mod shared_capacity;
+pub mod webhooks;
 
 use super::{Trial, container, place};
 use api::{

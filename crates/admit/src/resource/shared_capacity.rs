@@ -26,19 +26,22 @@ fn bytes(record: &Record) -> u64 {
 
 /// Refuses a change of records of this kind that raises a project's use above a bound.
 pub fn check(before: &ClusterState, after: &ClusterState, project: ProjectId, kind: Kind) -> Result<()> {
+    let exceeded = |limit: u64, what: &str, needed: u64| {
+        Err(Error::conflict(format!("a project has at most {limit} {what}, and this needs {needed}"))
+            .hint("delete some, or ask an administrator to make this change"))
+    };
+    let [used, needed] = [before, after].map(|state| state.records.manifest_usage(project).built_in_bytes);
+    if after.projects.has_others() && needed > MANIFEST_BYTES_MAX.max(used) {
+        return exceeded(MANIFEST_BYTES_MAX, "bytes of manifests", needed);
+    }
     let bound = |kinds: &[Kind], amount: fn(&Record) -> u64, limit: u64, what: &str| {
         let total = |state: &ClusterState| -> u64 {
             kinds.iter().flat_map(|kind| state.records.in_scope(*kind, ProjectScope::One(project))).map(|one| amount(one)).sum()
         };
         let needed = if after.projects.has_others() && kinds.contains(&kind) { total(after) } else { 0 };
-        if needed <= limit || needed <= total(before) {
-            return Ok(());
-        }
-        Err(Error::conflict(format!("a project has at most {limit} {what}, and this needs {needed}"))
-            .hint("delete some, or ask an administrator to make this change"))
+        if needed <= limit || needed <= total(before) { Ok(()) } else { exceeded(limit, what, needed) }
     };
     bound(&[Kind::Network], |_| 1, NETWORKS_MAX, "networks")?;
     bound(&[Kind::Network], addresses, ADDRESSES_MAX, "addresses in its networks")?;
-    bound(&[Kind::Manifest], bytes, MANIFEST_BYTES_MAX, "bytes of manifests")?;
     bound(&[Kind::Config, Kind::Secret], bytes, BYTES_MAX, "bytes of configs and secrets")
 }

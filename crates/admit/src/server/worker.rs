@@ -73,11 +73,14 @@ fn for_each_pod(state: &ClusterState, server: &Name, mut visit: impl FnMut(&PodT
     }
 }
 
-/// If `server` is a worker, removes from a template that it has supplied the configs and secrets that its instances lack.
+/// If `server` is a worker, removes from a template that it has supplied the service account, and the configs and secrets that
+/// its instances lack.
 pub fn limit_files(state: &ClusterState, server: &Name, template: &mut PodTemplate) {
     if !state.servers.get(server).is_some_and(|spec| spec.worker) {
         return;
     }
+    // An account's name does not show its project, so the worker's own instances cannot vouch for it.
+    template.service_account = None;
     let (mut given, mut bundles) = (Vec::new(), BTreeSet::new());
     for_each_pod(state, server, |pod| {
         given.extend(pod.containers.iter().flat_map(|one| &one.files).map(|file| file.from.clone()));

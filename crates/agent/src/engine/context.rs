@@ -10,7 +10,7 @@ use crate::{
         state::State,
     },
     http_api::stream_limits::StreamLimits,
-    identity::sockets::IdentitySockets,
+    identity::{credentials::Issuer, sockets::IdentitySockets},
     images::{background_copies::ImageCopies, resumable::ResumableTasks},
     logs::{self, instance::InstanceLogs},
     pod::{Pod, steps::Step},
@@ -33,7 +33,7 @@ use std::{
 };
 use tokio::{
     runtime::Handle,
-    sync::{RwLock, RwLockReadGuard, Semaphore},
+    sync::{RwLock, RwLockReadGuard, Semaphore, watch},
 };
 use wire::encryption::Keys;
 
@@ -128,6 +128,10 @@ pub struct AgentContext {
     /// The keys for decrypting secrets.
     pub secrets: Keys,
     pub identity_sockets: IdentitySockets,
+    /// The source of service account tokens. It is set just after the engine has started.
+    pub issuer: watch::Sender<Option<Issuer>>,
+    /// Whether a pod has had a service account. It stays set, because a stopping pod is no longer in the assignment.
+    pub has_accounts: watch::Sender<bool>,
     pub history: History,
     samples: Mutex<Samples>,
     state: Mutex<State>,
@@ -144,6 +148,8 @@ impl AgentContext {
                 Arc::clone(&setup.drivers.inspect),
                 setup.scope.clone(),
             ),
+            issuer: watch::Sender::new(None),
+            has_accounts: watch::Sender::new(false),
             history: History::new(&setup.state_dir),
             server: setup.server,
             volumes: setup.state_dir.join(driver::volume::VOLUMES_DIR),

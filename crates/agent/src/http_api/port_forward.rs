@@ -1,4 +1,4 @@
-//! Connects a client to a TCP port on the loopback address of a pod's network namespace.
+//! Connects a client to a TCP port in a pod's network namespace.
 
 use super::{ApiQuery, AppState, Caller, Instance, stream_limits::StreamKind};
 use crate::{engine::context::AgentContext, pod::exec};
@@ -10,7 +10,7 @@ use base::supervise::Scope;
 use model::{Error, InstanceId, Result, spec::NetworkMode};
 use serde::Deserialize;
 use std::{
-    net::{Ipv4Addr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     num::NonZeroU16,
     sync::Arc,
     time::Duration,
@@ -26,6 +26,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Deserialize)]
 pub(super) struct PortQuery {
     port: NonZeroU16,
+    /// Whether to dial the address at which other pods reach the pod, instead of its loopback address.
+    #[serde(default)]
+    own_address: bool,
 }
 
 /// Handles `POST …/connect`. After the upgrade, the stream carries the connection's bytes without frames.
@@ -41,7 +44,7 @@ pub(super) async fn connect(
         return Ok(response);
     }
     let permit = ctx.stream_limits.try_acquire(StreamKind::Connections, &Caller::from_parts(&parts).0)?;
-    let connection = dial(&ctx, id, SocketAddr::from((Ipv4Addr::LOCALHOST, query.port.get()))).await?;
+    let connection = dial(&ctx, id, &query).await?;
     ctx.scope.job(async move {
         let _permit = permit;
         if let Ok(stream) = upgraded.await {
@@ -51,8 +54,10 @@ pub(super) async fn connect(
     Ok(response)
 }
 
-async fn dial(ctx: &AgentContext, id: InstanceId, address: SocketAddr) -> Result<Connection> {
-    let socket = if network_of(ctx, id)? == NetworkMode::Host {
+async fn dial(ctx: &AgentContext, id: InstanceId, query: &PortQuery) -> Result<Connection> {
+    let (network, own) = network_of(ctx, id)?;
+    let address = SocketAddr::new(if query.own_address { own } else { Ipv4Addr::LOCALHOST.into() }, query.port.get());
+    let socket = if network == NetworkMode::Host {
         None
     } else {
         let reach = Arc::clone(&ctx.drivers.reach);
@@ -65,11 +70,13 @@ async fn dial(ctx: &AgentContext, id: InstanceId, address: SocketAddr) -> Result
         .map_err(|error| Error::conflict(format!("cannot connect to {address} in instance {id}: {error}")))
 }
 
-/// Returns the network mode of an instance, which must be running.
-fn network_of(ctx: &AgentContext, id: InstanceId) -> Result<NetworkMode> {
+/// Returns the network mode and the address of an instance, which must be running.
+fn network_of(ctx: &AgentContext, id: InstanceId) -> Result<(NetworkMode, IpAddr)> {
     let state = ctx.lock();
     if !state.pods.get(&id).is_some_and(|pod| pod.is_up()) {
         return Err(Error::conflict(format!("instance {id} is not running")));
     }
-    state.desired(id).map(|desired| desired.template.network).ok_or_else(|| exec::instance_not_found(id))
+    let (desired, assignment) = state.desired(id).zip(state.assignment.as_ref()).ok_or_else(|| exec::instance_not_found(id))?;
+    let network = desired.template.network;
+    Ok((network, if network == NetworkMode::Host { assignment.network.underlay } else { desired.pod.address.into() }))
 }

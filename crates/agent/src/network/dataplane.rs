@@ -3,7 +3,7 @@
 use crate::pod::desired::{Desired, is_unprivileged_system};
 use ipnet::{Ipv4Net, Ipv6Net};
 use model::{
-    assignment::{Assignment, NetworkAssignment, Peer},
+    assignment::{Assignment, NetworkAssignment, Peer, Route},
     collections::{CollectMap as _, Order as _},
     network::{
         dataplane::{
@@ -14,11 +14,14 @@ use model::{
         mesh::Mesh,
     },
     primitives::name::InstanceId,
-    spec::NetworkMode,
+    spec::{
+        NetworkMode, Protocol, Spread,
+        service_account::{API_PORT, RELAY_PORT, api_address},
+    },
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::Ipv4Addr,
+    net::{Ipv4Addr, SocketAddrV4},
 };
 
 /// Computes all of Roost's network state except the pods' own links. The additional networks are sorted by number.
@@ -44,6 +47,25 @@ pub fn dataplane(assignment: &Assignment) -> Dataplane {
         exposed_console: network.exposed_console,
         redirects: assignment.names.redirects.clone(),
     }
+}
+
+/// Returns the route that leads the address of the Kubernetes API to this agent.
+pub fn api_route(dataplane: &Dataplane) -> Route {
+    Route {
+        port: API_PORT,
+        count: 1,
+        except: Vec::new(),
+        protocol: Protocol::Tcp,
+        address: None,
+        vip: Some(api_address(dataplane.range)),
+        spread: Spread::default(),
+        targets: vec![SocketAddrV4::new(dataplane.bridge.address, RELAY_PORT).into()],
+    }
+}
+
+/// Whether [`api_route`] has been appended to the routes.
+pub fn has_api_route(dataplane: &Dataplane) -> bool {
+    dataplane.routes.last() == Some(&api_route(dataplane))
 }
 
 /// Maps the address of each pod with an allow list to the ranges that may connect to it. The ranges are aggregated, because the

@@ -107,8 +107,16 @@ impl Reconciler {
         let pods = isolation::local_pods(assignment, &state.pods);
         let policies = policies::filter(assignment, &state.pods, state.applied.as_ref().map(|(applied, _)| &applied.policies));
         self.lock().assigned.take_if(|assigned| !isolation::is_current(assigned, &pods) || assigned.policies != policies);
+        if !*ctx.has_accounts.borrow() && assignment.templates.values().any(|template| template.service_account.is_some()) {
+            ctx.has_accounts.send_replace(true);
+            self.lock().assigned = None;
+        }
         let compute = || {
-            Arc::new(Dataplane { projects: isolation::filter(assignment, pods), policies, ..dataplane::dataplane(assignment) })
+            let mut all =
+                Dataplane { projects: isolation::filter(assignment, pods), policies, ..dataplane::dataplane(assignment) };
+            let api = ctx.has_accounts.borrow().then(|| dataplane::api_route(&all));
+            all.routes.extend(api);
+            Arc::new(all)
         };
         let mut wanted = Arc::clone(self.lock().assigned.get_or_insert_with(compute));
         if !state.withheld.is_empty() {

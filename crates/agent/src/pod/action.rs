@@ -111,7 +111,8 @@ impl Action {
             }
             Step::Deliver => {
                 let ((told, assignment), pod_dir) = (assignment()?, ctx.projected_dir.join(id.to_string()));
-                let bundles = PodBundles::new(id, told, assignment, &pod_dir).for_update();
+                let bundles =
+                    PodBundles::new(id, told, assignment, &pod_dir).with_account(told, pod.credentials(), &pod_dir).for_update();
                 Self::Deliver(Delivery::new(told, pod.record.given.as_ref(), &pod_dir).with_bundles(bundles))
             }
             Step::Fail(why) => Self::Fail(assignment()?.0.template.containers.first().map(|c| c.name.clone()), why.clone()),
@@ -272,6 +273,7 @@ fn resolve_variables(ctx: &AgentContext, state: &State, told: Desired<'_>, run: 
     crate::files::secret_env::add(run, told, &ctx.secrets)?;
     let pod_dir = ctx.projected_dir.join(run.id.to_string());
     let bundles = PodBundles::new(run.id, told, state.assignment.as_ref().ok_or_else(not_assigned)?, &pod_dir);
+    let bundles = bundles.with_account(told, state.pods.get(&run.id).and_then(Pod::credentials), &pod_dir);
     bundles.prepare_start(run, told.template, &ctx.secrets)?;
     Ok(bundles)
 }
@@ -349,6 +351,8 @@ pub fn pod_run(
     let mut run = run_spec::pod_run(told.template, &state.images, &place).map_err(DriverError::fatal)?;
     for (container, template) in run.containers.iter_mut().zip(&told.template.containers) {
         container.mounts.splice(..0, volumes::implied_mounts(ctx, state, id, template));
+        let credentials = state.pods.get(&id).and_then(Pod::credentials);
+        container.mounts.extend(credentials.and_then(|own| bundles::account_mount(&own, template, &given)));
     }
     crate::identity::docker::redirect_mounts(&mut run, &given);
     super::lifecycle::configure(&mut run, told)?;

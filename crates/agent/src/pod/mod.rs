@@ -16,6 +16,7 @@ pub mod steps;
 pub mod stop_signal;
 pub mod worker;
 
+use crate::identity::credentials::{Credentials, PodAccount};
 use crate::{
     engine::ledger::{Failure, PodRecord},
     health::{self, Tracker},
@@ -44,6 +45,8 @@ const RETRY_BACKOFF: (Duration, Duration) = (Duration::from_millis(100), Duratio
 
 /// The agent's in-memory state for one pod.
 pub struct Pod {
+    /// The tokens of the pod's service account, once this agent has asked for them.
+    pub account: Option<Box<PodAccount>>,
     /// The part of the pod's state that is saved on disk.
     pub record: PodRecord,
     /// The status that the runtime last reported.
@@ -134,6 +137,7 @@ impl Pod {
     pub fn new(record: PodRecord) -> Self {
         Self {
             record,
+            account: None,
             status: None,
             linked: false,
             netns: None,
@@ -339,6 +343,10 @@ impl Pod {
         if *step == Step::Run && !error.is_waiting {
             self.failures = self.failures.saturating_add(1);
         }
+    }
+
+    pub fn credentials(&self) -> Option<Arc<Credentials>> {
+        self.account.as_ref().map(|account| Arc::clone(&account.credentials))
     }
 
     /// Clears the retry state and the error message if they belong to this step.

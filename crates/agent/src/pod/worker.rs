@@ -8,6 +8,7 @@ use crate::{
     },
     files::projected,
     health::{self, probe},
+    identity::accounts,
     pod::{
         Pod,
         action::{Action, ActionResult},
@@ -31,6 +32,7 @@ enum Next {
     Queue(Pool),
     Save(PodRecord),
     Forget,
+    RenewTokens,
     Act(Step, Action),
     Impossible(Step, DriverError),
 }
@@ -69,6 +71,11 @@ async fn reconcile_pod(ctx: Arc<AgentContext>, id: InstanceId) {
                 Err(_) => return,
             },
             Next::Save(record) => save(&ctx, id, record).await,
+            Next::RenewTokens => {
+                if let Err(error) = Box::pin(accounts::renew(&ctx, id)).await {
+                    finish_step(&ctx, id, &Step::Run, Err(error));
+                }
+            }
             Next::Forget => {
                 remove_record(&ctx, id).await;
             }
@@ -108,6 +115,16 @@ fn decide(ctx: &Arc<AgentContext>, id: InstanceId, held: Option<Pool>) -> Next {
     let now = base::env::timer();
     let mut state = ctx.lock();
     let step = state.next_step(id, now);
+    // A pod that has queued for a permit keeps it, unless it has no tokens at all.
+    let asked = state.desired(id).map(|told| told.pod.restarts);
+    if accounts::is_due(&state, id, &step, now)
+        && let Some(pod) = state.pods.get_mut(&id).filter(|pod| held.is_none() || pod.account.is_none())
+    {
+        if step == Step::Run {
+            pod.start_attempt(asked);
+        }
+        return Next::RenewTokens;
+    }
     let idle = matches!(step, Step::Idle | Step::AwaitNetwork | Step::Wait(_));
     let changes = state.invalidate_record(id, &step);
     let Some(pod) = state.pods.get_mut(&id) else { return Next::End };

@@ -7,6 +7,7 @@ pub mod event;
 mod images;
 pub mod index;
 pub mod install;
+mod manifests;
 pub mod sso;
 pub mod state;
 pub mod visits;

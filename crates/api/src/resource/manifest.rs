@@ -9,13 +9,19 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{Record, Resource, Secret, Spec};
-use crate::{Name, Result, Timestamp, project::LocalName, reader::content, spec::PodTemplate};
+use crate::project::LocalName;
+use crate::{Name, Result, Timestamp, reader::content, spec::PodTemplate};
+
+/// The start of the record names of all custom resources. It sorts after the names of the built-in kinds.
+pub(crate) const CUSTOM_PREFIX: &str = "x-";
+/// The length to which a definition's name is shortened in a record name, including its hash.
+const DEFINITION_PART_MAX: usize = 22;
 
 /// A Kubernetes object.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "KubernetesManifest")]
 pub struct Manifest {
-    /// The object. It is stored in its preferred API version, with defaults, and without its status, UID and creation time.
+    /// The object. It is stored in its preferred API version, with defaults, and without its UID, creation time and derived status.
     #[serde(serialize_with = "content::sensitive")]
     pub document: Arc<Value>,
     /// For a Secret, its data and the annotation in which kubectl repeats them. The stored document has neither.
@@ -27,9 +33,27 @@ pub struct Manifest {
     /// Why Roost's objects do not follow the document yet. The manager maintains it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waiting: Option<ManifestWait>,
-    /// For an Ingress, whether an administrator wrote this version, so that any host name is allowed. The manager maintains it.
+    /// For an Ingress, whether an administrator wrote this version, so that any host name is allowed. For a binding, whether
+    /// only administrators control its writer. The manager maintains it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub by_administrator: bool,
+    /// For a role or a binding, whether its writer's rights were checked, so that it takes effect. The manager maintains it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub grants: bool,
+    /// For a custom resource, the name of its CustomResourceDefinition. The manager maintains it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub definition: Option<String>,
+    /// Whether the object is deleted with the owners in its `ownerReferences`. The manager maintains it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub follows_owners: bool,
+    /// The caller that named those owners, as JSON, if the object can be protected from that caller. Responses omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(skip)]
+    pub owners_writer: Option<String>,
+    /// For an Ingress, whether its class was another controller's when it was written. It is absent if a release stored the
+    /// Ingress that served every class. The manager maintains it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub foreign_class: Option<bool>,
 }
 
 /// One pod template of a Kubernetes workload.
@@ -88,15 +112,19 @@ impl Manifest {
         if let Spec::Manifest(manifest) = &record.spec { Some(manifest) } else { None }
     }
 
-    /// Returns the local name of the record for a Kubernetes object, such as `deployment-web`. It always starts with the kind in
-    /// lower case and a hyphen.
+    /// Returns the local name of the record for a Kubernetes object, such as `deployment-web`. `kind` is as in [`Self::kind`].
     pub fn record_name(kind: &str, name: &str) -> Result<LocalName> {
-        fitting_name(&format!("{}-{name}", kind.to_ascii_lowercase()), PROJECT_NAME_MAX)
+        fitting_name(&(record_prefix(kind) + name), PROJECT_NAME_MAX)
     }
 
-    /// Returns the object's Kubernetes kind.
+    /// Returns the object's built-in kind. For a custom resource it returns the name of the definition, which contains a dot.
     pub fn kind(&self) -> &str {
-        self.document["kind"].as_str().unwrap_or_default()
+        self.definition.as_deref().or_else(|| self.document["kind"].as_str()).unwrap_or_default()
+    }
+
+    /// Whether nothing that Roost runs depends on the object. Controllers write such objects all the time.
+    pub fn is_passive(&self) -> bool {
+        self.definition.is_some() || matches!(self.kind(), "Lease" | "Event")
     }
 
     /// Returns the object's Kubernetes name.
@@ -105,10 +133,18 @@ impl Manifest {
     }
 }
 
+/// Returns the start of the record names of a kind.
+pub(crate) fn record_prefix(kind: &str) -> String {
+    match kind.contains('.').then(|| fitting_name(kind, DEFINITION_PART_MAX)) {
+        Some(Ok(short)) => format!("{CUSTOM_PREFIX}{}-", short.as_str()),
+        _ => format!("{}-", kind.to_ascii_lowercase()),
+    }
+}
+
 impl Resource for Manifest {
     fn redacted(&self) -> Self {
         let waiting = self.waiting.clone().map(|wait| ManifestWait { actor: None, job: None, ..wait });
-        Self { confidential: self.confidential.as_ref().map(Secret::redacted), waiting, ..self.clone() }
+        Self { confidential: self.confidential.as_ref().map(Secret::redacted), waiting, owners_writer: None, ..self.clone() }
     }
 
     fn secrets(&mut self) -> Vec<(String, &mut Secret)> {

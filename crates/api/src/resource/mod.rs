@@ -14,6 +14,7 @@ pub mod fleet;
 pub mod frontend;
 pub mod lb;
 pub mod manifest;
+mod manifest_usage;
 pub mod network;
 pub mod policy;
 pub mod rule;
@@ -35,6 +36,7 @@ pub use frontend::backend::Backend;
 pub use frontend::https::{Acme, Tls};
 pub use lb::Lb;
 pub use manifest::Manifest;
+pub use manifest_usage::ManifestUsage;
 pub use model::resource::{Kind, Pool, Resource, Seal, Secret, Share, pool, share};
 pub use network::{Network, NetworkType};
 pub use policy::Policy;
@@ -244,31 +246,77 @@ pub struct ResourceContainer {
 
 /// All resource records, by kind and name. Cheap to clone.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Records(OrdMap<Kind, OrdMap<Name, Arc<Record>>>);
+pub struct Records {
+    by_kind: OrdMap<Kind, OrdMap<Name, Arc<Record>>>,
+    /// Its address changes with every record but the passive manifests.
+    active_version: Arc<()>,
+    manifest_usage: OrdMap<crate::project::ProjectId, ManifestUsage>,
+}
 
 impl Records {
     /// Returns the records of one kind, ordered by name.
     pub fn of_kind(&self, kind: Kind) -> impl Iterator<Item = &Arc<Record>> {
-        self.0.get(&kind).into_iter().flat_map(OrdMap::values)
+        self.by_kind.get(&kind).into_iter().flat_map(OrdMap::values)
     }
 
     /// Returns the records of a kind that are in a scope, ordered by name. It does not visit those of other projects.
     pub fn in_scope(&self, kind: Kind, scope: ProjectScope) -> impl Iterator<Item = &Arc<Record>> {
-        self.0.get(&kind).into_iter().flat_map(move |all| scope.entries(all)).map(|(_, record)| record)
+        self.by_kind.get(&kind).into_iter().flat_map(move |all| scope.entries(all)).map(|(_, record)| record)
     }
 
     /// Returns all records, ordered by kind and name.
     pub fn all(&self) -> impl Iterator<Item = &Arc<Record>> {
-        self.0.values().flat_map(OrdMap::values)
+        self.by_kind.values().flat_map(OrdMap::values)
     }
 
-    /// Whether `other` is an unmodified clone of this collection. This is a cheap pointer comparison.
+    /// Like [`Self::all`], but does not visit the manifests, of which there can be many thousands.
+    pub fn without_manifests(&self) -> impl Iterator<Item = &Arc<Record>> {
+        self.by_kind.iter().filter(|(kind, _)| **kind != Kind::Manifest).flat_map(|(_, all)| all.values())
+    }
+
+    /// Returns the records of a kind whose stored names start with a prefix, ordered by name.
+    pub fn starting_with(&self, kind: Kind, prefix: String) -> impl Iterator<Item = &Arc<Record>> {
+        let bounds = (std::ops::Bound::Included(prefix.as_str()), std::ops::Bound::Unbounded);
+        let rest = self.by_kind.get(&kind).map(|all| all.range::<_, str>(bounds)).into_iter().flatten();
+        rest.take_while(move |(name, _)| name.as_str().starts_with(&prefix)).map(|(_, record)| record)
+    }
+
+    /// Returns all records of a kind as a map, which can be compared with an earlier one at the cost of their difference.
+    pub fn map(&self, kind: Kind) -> OrdMap<Name, Arc<Record>> {
+        self.by_kind.get(&kind).cloned().unwrap_or_default()
+    }
+
+    /// Whether `other` is a clone of this collection in which at most [passive manifests](Manifest::is_passive) have changed.
+    /// This is a cheap pointer comparison.
     pub fn is_same(&self, other: &Self) -> bool {
-        self.0.ptr_eq(&other.0)
+        Arc::ptr_eq(&self.active_version, &other.active_version) || self.is_identical(other)
+    }
+
+    /// Whether `other` is an unmodified clone of this collection.
+    pub fn is_identical(&self, other: &Self) -> bool {
+        self.by_kind.ptr_eq(&other.by_kind)
+    }
+
+    pub fn manifest_usage(&self, project: crate::project::ProjectId) -> ManifestUsage {
+        self.manifest_usage.get(&project).copied().unwrap_or_default()
+    }
+
+    /// Accounts for a record. `combine` adds for a new one, and subtracts for one that is gone.
+    fn note_change(&mut self, record: &Record, combine: fn(u64, u64) -> u64) {
+        if let Some(own) = ManifestUsage::of(record) {
+            let project = record.name.project();
+            match self.manifest_usage(project).combined(own, combine) {
+                total if total == ManifestUsage::default() => self.manifest_usage.remove(&project),
+                total => self.manifest_usage.insert(project, total),
+            };
+        }
+        if !Manifest::of(record).is_some_and(Manifest::is_passive) {
+            self.active_version = Arc::default();
+        }
     }
 
     pub fn get(&self, kind: Kind, name: &Name) -> Option<&Arc<Record>> {
-        self.0.get(&kind)?.get(name)
+        self.by_kind.get(&kind)?.get(name)
     }
 
     /// Returns the database, load balancer, floating IP or web server with this name.
@@ -278,12 +326,15 @@ impl Records {
 
     /// Inserts a record, replacing any with the same kind and name.
     pub fn insert(&mut self, record: Arc<Record>) {
-        self.0.entry(record.spec.kind()).or_default().insert(record.name.clone(), record);
+        self.note_change(&record, u64::saturating_add);
+        if let Some(replaced) = self.by_kind.entry(record.spec.kind()).or_default().insert(record.name.clone(), record) {
+            self.note_change(&replaced, u64::saturating_sub);
+        }
     }
 
     pub fn remove(&mut self, kind: Kind, name: &Name) {
-        if let Some(all) = self.0.get_mut(&kind) {
-            all.remove(name);
+        if let Some(removed) = self.by_kind.get_mut(&kind).and_then(|all| all.remove(name)) {
+            self.note_change(&removed, u64::saturating_sub);
         }
     }
 }

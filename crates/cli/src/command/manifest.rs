@@ -1,12 +1,14 @@
 //! `roost manifest`: lists, shows and deletes the stored Kubernetes objects.
 
 use crate::{
-    output::{Column, ListArgs, column, or_dash},
+    client::change::Route,
+    output::{Column, ListArgs, column, message, or_dash},
     resource::{self, DeleteArgs, ShowArgs},
 };
 use api::{
     Result, path,
     resource::{Kind, Manifest, RecordView},
+    view::ChangeSummary,
 };
 use clap::Subcommand;
 use wire::client::Client;
@@ -42,6 +44,22 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
         Command::List(args) => resource::print_list(client, &path::resources(Kind::Manifest), COLUMNS, &args).await.map(|()| 0),
         Command::Show(args) => resource::show(client, Kind::Manifest, &args).await,
-        Command::Delete(args) => resource::delete(client, Kind::Manifest, &args).await,
+        Command::Delete(args) if args.change.dry_run => resource::delete(client, Kind::Manifest, &args).await,
+        Command::Delete(args) => delete(client, &args).await,
     }
+}
+
+/// Deletes objects, and warns about each that stays for a finalizer.
+async fn delete(client: &Client, args: &DeleteArgs) -> Result<u8> {
+    let mut all = resource::batch::Batch::default();
+    for name in &args.names {
+        let path = resource::resource_path(Kind::Manifest, name);
+        let deleted = client.send::<_, ChangeSummary>(Route::delete(&path).method, &path, &()).await;
+        for warning in deleted.iter().flat_map(|changed| &changed.warnings) {
+            message::note(&format!("warning: {name}: {}", warning.message));
+        }
+        all.record_code(deleted.map(|_| 0))?;
+    }
+    crate::progress::wait_for_routes(client).await;
+    Ok(all.exit_code())
 }

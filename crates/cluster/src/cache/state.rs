@@ -30,6 +30,8 @@ pub struct CachedState {
     pub tokens: OrdMap<String, Arc<[u8]>>,
     /// A counter of the changes to this process's cache. A later state has a greater number.
     pub sequence: u64,
+    /// How many of those changes wrote nothing but Kubernetes manifests, which the planner does not read.
+    pub manifest_changes: u64,
     /// The manifests pushed to the registry, keyed by `repository@digest`.
     pub manifests: OrdMap<String, Arc<ManifestRecord>>,
     /// Registry tokens by hash.

@@ -55,6 +55,13 @@ fn touches_only_uncached(event: &Event) -> bool {
     keys.all(|key| is_uncached(key))
 }
 
+/// Whether a key can be part of a commit that changes only manifests.
+fn is_manifest_write(key: &str) -> bool {
+    use api::cluster::store_key::{AUDIT, LAST_CHANGE, METADATA, RESOURCES};
+    let path = key.strip_prefix(RESOURCES).or_else(|| key.strip_prefix(METADATA));
+    key == LAST_CHANGE || key.starts_with(AUDIT) || path.is_some_and(|path| path.starts_with("manifest/"))
+}
+
 fn as_change(entry: &Entry) -> (&str, Option<(&[u8], u64)>) {
     (&entry.key, Some((&entry.value, entry.revision)))
 }
@@ -70,10 +77,12 @@ fn apply_event(cached: &mut CachedState, event: Event) -> Result<(), OpenError> 
             fresh.state.liveness = std::mem::take(&mut cached.state.liveness);
             fresh.state.strays = std::mem::take(&mut cached.state.strays);
             fresh.state.registered = std::mem::take(&mut cached.state.registered);
-            fresh.sequence = cached.sequence;
+            (fresh.sequence, fresh.manifest_changes) = (cached.sequence, cached.manifest_changes);
             *cached = fresh;
         }
         Event::Changed { revision, puts, deletes } => {
+            cached.manifest_changes +=
+                u64::from(puts.iter().map(|entry| &entry.key).chain(&deletes).all(|key| is_manifest_write(key)));
             let puts = puts.iter().filter(|entry| !entry.key.starts_with(api::cluster::store_key::AUDIT));
             cached.apply_changes(puts.map(as_change).chain(deletes.iter().map(|key| (key.as_str(), None))))?;
             for key in deletes {

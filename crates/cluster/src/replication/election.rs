@@ -197,6 +197,7 @@ impl Candidate {
             let mut directory = CachedState::default();
             self.load(&mut directory, store_key::MEMBERSHIP).await?;
             self.load(&mut directory, store_key::ACCESS).await?;
+            self.load(&mut directory, store_key::CLUSTER).await?;
             let membership = std::sync::Arc::clone(&directory.state.membership);
             for name in membership.members.keys().chain(&membership.retiring) {
                 self.load(&mut directory, &store_key::for_name(store_key::SERVERS, name)).await?;

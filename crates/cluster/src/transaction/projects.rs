@@ -45,7 +45,7 @@ impl Transaction {
     pub(super) fn check_projects(&self) -> Result<()> {
         let (before, staged) = (&self.base.state, &self.staged.state);
         let has_tenants = !staged.projects.is_empty() || !before.users.is_empty() || self.actor.deploys_stack;
-        if !has_tenants && self.actor.scope.project().is_default() {
+        if !has_tenants && self.actor.account().is_none() && self.actor.scope.project().is_default() {
             return Ok(());
         }
         let mut changed = BTreeSet::new();

@@ -35,6 +35,7 @@ impl Transaction {
         };
         let check_pod = |name: &Name, template: &PodTemplate| -> Result<()> {
             self.actor.may_control(template)?;
+            template.service_account.iter().try_for_each(|account| self.actor.may_use_account(old, project, &account.name))?;
             protected.check_workload(name)?;
             template.images().try_for_each(check_image)?;
             protected.check_mounts(template)
@@ -59,6 +60,8 @@ impl Transaction {
                     check_pod(&spec.name, &spec.template)?;
                 }
                 (ObjectKind::Volume, ..) => protected.check_volume(name)?,
+                // No workload reads a manifest, and controllers write them all the time.
+                (ObjectKind::Other(kind @ api::resource::Kind::Manifest), ..) => kinds.extend([kind]),
                 (ObjectKind::Other(kind), ..) => {
                     kinds.insert(kind);
                     if let Some(record) = new.records.get(kind, &name.parse()?) {

@@ -20,6 +20,7 @@ use axum::{
 use kubeobject::{
     Failure, Kind, Reason,
     path::{Target, is_kubernetes},
+    rbac::Attributes,
 };
 use tower::ServiceExt as _;
 use wire::server::{ApiError, Json, Opaque};
@@ -49,18 +50,46 @@ impl Adapter {
 /// Authorises a request and gives it its actor. Returns the rights whose loss closes the connection. A watch of all
 /// namespaces checks the roles in their projects itself.
 pub fn admit_actor(state: &ClusterState, credential: &Actor, request: &mut Request, now: Timestamp) -> Result<Actor> {
-    // Ignoring these headers would give the request more rights than its sender intends.
-    if request.headers().keys().any(|name| name.as_str().starts_with("impersonate-")) {
-        return Err(Error::not_allowed("impersonation is not supported: use a token of that user"));
+    let impersonated = impersonate(state, credential, request, now)?;
+    let (method, target) = (request.method().clone(), admit::custom::target(state, request.uri().path()));
+    let caller = impersonated.as_ref().unwrap_or(credential);
+    let (actor, mut held) = if let Some(target) = target.as_ref().filter(|_| caller.account().is_some()) {
+        let asked = kubeapi::attributes(method.as_str(), target, request.uri().query().unwrap_or_default());
+        (rules::admit_account(state, caller, target, &asked)?, stream_rights(state, caller, &asked))
+    } else {
+        let actor = rules::Request { method: method.as_str(), target: target.as_ref() }.admit(state, caller, now)?;
+        (actor.clone(), actor)
+    };
+    request.extensions_mut().insert(actor);
+    if let Some(target) = target {
+        request.extensions_mut().insert(target);
     }
-    let (method, target) = (request.method().clone(), Target::parse(request.uri().path()));
-    let asked = rules::Request { method: method.as_str(), target: target.as_ref() };
-    let mut actor = asked.admit(state, credential, now)?;
-    request.extensions_mut().insert(actor.clone());
-    if actor.scope == NO_NAMESPACE {
-        actor.scope = ProjectScope::All;
+    if held.scope == NO_NAMESPACE {
+        held.scope = ProjectScope::All;
     }
-    Ok(actor)
+    if impersonated.is_some() { credential.in_scope(state, ProjectScope::All, now) } else { Ok(held) }
+}
+
+/// Returns the service account that the headers of a request ask to act as, and removes them.
+fn impersonate(state: &ClusterState, credential: &Actor, request: &mut Request, now: Timestamp) -> Result<Option<Actor>> {
+    let user = request.headers_mut().remove("impersonate-user");
+    // Ignoring another such header could give the request more rights than its sender intends.
+    let has_others = request.headers().keys().any(|name| name.as_str().starts_with("impersonate-"));
+    if user.is_none() && !has_others {
+        return Ok(None);
+    }
+    let user = user.as_ref().filter(|_| !has_others).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    credential.in_scope(state, ProjectScope::All, now)?.impersonate(state, user).map(Some)
+}
+
+/// Returns the rights of a service account whose loss closes its connection. They are remembered for as long as its pod runs, so
+/// only streams that do not check them again have any, and they name no object unless a rule does.
+fn stream_rights(state: &ClusterState, credential: &Actor, asked: &Attributes) -> Actor {
+    let is_stream = matches!(asked.subresource.as_str(), "log" | "exec" | "attach" | "portforward" | "proxy")
+        || asked.verb == "watch" && asked.is_for(Kind::Namespace);
+    let any = || credential.for_request(state, &Attributes { name: String::new(), ..asked.clone() });
+    let held = is_stream.then(|| any().or_else(|_| credential.for_request(state, asked)).ok());
+    held.flatten().unwrap_or_else(|| credential.clone())
 }
 
 /// The middleware inside authorisation that passes the paths of Kubernetes to its API.
@@ -93,11 +122,12 @@ fn creates(request: &Request) -> bool {
 /// Creates the project of the system namespace, and makes it the actor's scope.
 async fn enter_system_namespace(api: &ApiState, actor: &mut Actor) -> Result<()> {
     let (projects, name) = (api.projects(), SYSTEM_NAMESPACE.parse::<Name>()?);
-    actor.scope = ProjectScope::All;
-    let created = projects.put(actor, &name, &ProjectRequest { create: true, ..ProjectRequest::default() }, false).await;
+    let mut creator = if actor.is_admin() { actor.clone() } else { Actor::system("namespaces") };
+    creator.scope = ProjectScope::All;
+    let created = projects.put(&creator, &name, &ProjectRequest { create: true, ..ProjectRequest::default() }, false).await;
     // A parallel request may have created it.
-    let project = projects.show(actor, &name).map_err(|missing| created.err().unwrap_or(missing))?;
-    actor.scope = ProjectScope::One(project.id);
+    let project = projects.show(&creator, &name).map_err(|missing| created.err().unwrap_or(missing))?;
+    *actor = actor.in_project(&api.cluster.state(), project.id, Timestamp(base::env::now_millis()))?;
     Ok(())
 }
 
@@ -121,6 +151,9 @@ pub async fn refusals_to_status(request: Request, next: Next) -> Response {
             Some(name) => Failure::not_found(target.resource.kind, &name),
             None => Failure::not_found(Kind::Namespace, &target.namespace.unwrap_or_default()),
         },
+        (StatusCode::FORBIDDEN, Some(Target { resource, name: Some(name), .. })) => {
+            Failure { object: Some((resource.kind, name)), ..service::manifests::failure(error) }
+        }
         _ => service::manifests::failure(error),
     };
     parts.headers.remove(header::CONTENT_LENGTH);

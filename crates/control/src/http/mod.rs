@@ -55,7 +55,8 @@ pub struct Sockets {
 
 /// Serves a router on the Unix socket and the mTLS port until the scope ends.
 pub fn serve(router: Router, Sockets { local, remote }: Sockets, certificate: Certificate, scope: &Scope) {
-    let served = wire::server::serve_tls_with(router.clone(), remote, certificate, scope.clone());
+    let confined = Router::new().fallback_service(router.clone()).layer(middleware::from_fn(auth::confine_pods));
+    let served = wire::server::serve_tls_with(confined, remote, certificate, scope.clone());
     scope.component("API over mTLS", async move { served.await.map_err(|error| error.to_string()) });
     let served = wire::server::serve_unix_on(router, local, scope.clone());
     scope.component("API on the socket", async move { served.await.map_err(|error| error.to_string()) });

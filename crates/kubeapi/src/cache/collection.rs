@@ -14,7 +14,7 @@ use kubemap::{
     status::{Item, Terminating},
 };
 use kubeobject::{Failure, Kind, Reason, Result};
-use service::namespace_view::{KnownProjects, NamespaceView, Namespaces};
+use service::namespace_view::{CustomSource, KnownProjects, NamespaceView, Namespaces};
 use tokio::time::Instant;
 
 use super::entry::Entry;
@@ -60,6 +60,7 @@ struct View {
     /// The [`NamespaceView::sequence`] of the last refresh.
     sequence: u64,
     refreshed: Instant,
+    custom_source: Option<CustomSource>,
 }
 
 pub struct Collection {
@@ -135,7 +136,30 @@ impl Collection {
                 (slots.collect(), self.began)
             }
         };
-        self.views.insert(project, View { slots, oldest, sequence: namespace.sequence(), refreshed: base::env::timer() });
+        self.finish_update(namespace, slots, oldest);
+    }
+
+    /// Updates a loaded view of a custom kind without visiting its unchanged objects. Returns whether that was possible.
+    pub fn update_changed(&mut self, namespace: NamespaceView<'_>) -> bool {
+        let project = namespace.project();
+        let since = self.views.get(&project).and_then(|view| view.custom_source.as_ref());
+        let Some(changes) = since.and_then(|since| namespace.custom_changes(since)) else { return false };
+        let Some(View { mut slots, oldest, .. }) = self.views.remove(&project) else { return false };
+        for slot in changes.deleted.iter().filter_map(|name| slots.remove(name)) {
+            self.record(project, Some(slot.entry), None);
+        }
+        for item in changes.written {
+            let name = item.name.clone();
+            self.update_object(namespace, &mut slots, item);
+            slots.entry(name).and_modify(|slot| slot.is_listed = false);
+        }
+        self.finish_update(namespace, slots, oldest);
+        true
+    }
+
+    fn finish_update(&mut self, namespace: NamespaceView<'_>, slots: BTreeMap<String, Slot>, oldest: u64) {
+        let (sequence, custom_source) = (namespace.sequence(), namespace.custom_source());
+        self.views.insert(namespace.project(), View { slots, oldest, sequence, refreshed: base::env::timer(), custom_source });
         if self.version > self.began {
             self.trim_log(self.began);
         }

@@ -43,6 +43,12 @@ impl Entry {
         }
     }
 
+    /// Returns the values of fields such as `spec.colour`.
+    pub fn read_fields(&self, keys: &[String]) -> Pairs {
+        let object = self.object();
+        Pairs::new(keys.iter().map(|key| (key.as_str(), field(&object, key))))
+    }
+
     pub fn object(&self) -> Value {
         serde_json::from_slice(&self.json).unwrap_or_default()
     }

@@ -5,6 +5,7 @@
 mod collection;
 mod entry;
 
+use std::collections::BTreeMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 
@@ -56,19 +57,16 @@ impl Found {
     }
 }
 
-/// The collections, in the order of [`Kind::ALL`]. Clones share them.
-#[derive(Clone)]
-pub struct Cache(Arc<[Arc<Mutex<Collection>>]>);
+/// The collections of the kinds that have been requested. Clones share them.
+#[derive(Clone, Default)]
+pub struct Cache(Arc<Mutex<BTreeMap<Kind, Arc<Mutex<Collection>>>>>);
 
 impl Cache {
-    pub fn empty() -> Self {
-        Self(Kind::ALL.iter().map(|kind| Arc::new(Mutex::new(Collection::new(*kind)))).collect())
-    }
-
     /// Locks a collection without refreshing it. Metrics differ with every request, so each gets an empty collection.
     pub async fn lock(&self, kind: Kind) -> OwnedMutexGuard<Collection> {
+        let empty = || Arc::new(Mutex::new(Collection::new(kind)));
         let collection =
-            if is_metrics(kind) { Arc::new(Mutex::new(Collection::new(kind))) } else { Arc::clone(&self.0[kind as usize]) };
+            if is_metrics(kind) { empty() } else { Arc::clone(self.0.lock().await.entry(kind).or_insert_with(empty)) };
         collection.lock_owned().await
     }
 
@@ -101,6 +99,7 @@ impl Cache {
                 let namespace = namespaces.view(&source.actor, kind);
                 let items = match objects {
                     Some(objects) => objects.iter().map(item).collect(),
+                    None if collection.update_changed(namespace) => continue,
                     None => namespace.list(),
                 };
                 collection.update(namespace, items);

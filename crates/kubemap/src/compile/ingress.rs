@@ -7,10 +7,7 @@ use api::resource::frontend::backend::{BackendTarget, Scheme};
 use api::resource::webserver::{ANY_HOST, EXACT};
 use api::resource::{Backend, Kind, Manifest, Site, Spec, Vservice};
 use api::{Bytes, ClusterState, Name};
-use api::{
-    collections::Order as _,
-    project::{ProjectId, ProjectScope},
-};
+use api::{collections::Order as _, project::ProjectId};
 use kubeobject::Failure;
 use serde_json::Value;
 
@@ -157,9 +154,6 @@ pub(super) fn compile(input: &Input<'_>, compiled: &mut Compiled) -> Result<(), 
             Some("proxy-body-size") if body_size(text(value)).is_none() => {
                 return Err(input.refuse(field, "use a size such as 8m"));
             }
-            None if key == "kubernetes.io/ingress.class" && !matches!(text(value), "roost" | "nginx" | "traefik") => {
-                compiled.warnings.push(format!("{field} has no effect: Roost serves every class on the same addresses"));
-            }
             Some(name) if HONOURED.contains(&name) => {}
             _ if key.contains("ingress.kubernetes.io/")
                 || key.starts_with("cert-manager.io/")
@@ -184,12 +178,10 @@ pub(super) fn compile(input: &Input<'_>, compiled: &mut Compiled) -> Result<(), 
 
 /// Returns the sites for a project's Ingresses. Where two differ about a path or a setting, the older one wins.
 pub fn sites(state: &ClusterState, project: ProjectId) -> Sites {
-    let all = state.records.in_scope(Kind::Manifest, ProjectScope::One(project));
-    let mut records: Vec<_> = all.filter(|record| record.name.local().starts_with("ingress-")).collect();
-    records.order_by_key(|record| record.created);
-    let (names, manifests): (Vec<_>, Vec<&Manifest>) = (records.into_iter())
-        .filter_map(|record| if let Spec::Manifest(own) = &record.spec { Some((&record.name, own)) } else { None })
-        .unzip();
+    let all = Manifest::all(state, project, kubeobject::Kind::Ingress.as_str());
+    let mut own = Vec::from_iter(all.filter(|(_, ingress)| !crate::ingress_class::is_foreign(state, ingress)));
+    own.order_by_key(|(record, _)| record.created);
+    let (names, manifests): (Vec<_>, Vec<&Manifest>) = own.into_iter().map(|(record, ingress)| (&record.name, ingress)).unzip();
     let mut sites = merge(state, project, &manifests);
     for (name, manifest) in names.into_iter().zip(manifests) {
         for route in routes(&manifest.document) {

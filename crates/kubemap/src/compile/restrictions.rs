@@ -69,13 +69,21 @@ fn restricts(key: &str, value: &str, is_load_balancer: bool) -> bool {
 
 pub(super) fn check(input: &Input<'_>) -> Result<(), Failure> {
     let spec = &input.document["spec"];
-    let is_load_balancer = input.kind == Kind::Service && spec["type"] == "LoadBalancer";
+    // Another controller's load balancer is as private as that makes it, unless Roost opens node ports for it.
+    let is_closed = !spec["loadBalancerClass"].is_null() && spec["allocateLoadBalancerNodePorts"] == false;
+    let is_load_balancer = input.kind == Kind::Service && spec["type"] == "LoadBalancer" && !is_closed;
     let mut annotations = text_map(&input.document["metadata"]["annotations"]).into_iter();
     let annotation = annotations.find(|(key, value)| restricts(key, value, is_load_balancer));
-    let class = ["ingressClassName", "loadBalancerClass"].into_iter().find(|field| has_word(text(&spec[field]), &PRIVATE));
+    let class =
+        ["ingressClassName", "loadBalancerClass"].into_iter().find(|field| !is_closed && has_word(text(&spec[field]), &PRIVATE));
     let field = annotation.map(|(key, _)| format!("metadata.annotations[{key}]")).or(class.map(|field| format!("spec.{field}")));
     let why = "Roost does not apply this restriction, so the service would be open to everyone; remove it if that is intended";
-    field.map_or(Ok(()), |field| Err(input.refuse(field, why)))
+    let remedy = if is_load_balancer && spec["loadBalancerClass"].is_string() {
+        ", or set allocateLoadBalancerNodePorts to false"
+    } else {
+        ""
+    };
+    field.map_or(Ok(()), |field| Err(input.refuse(field, format!("{why}{remedy}"))))
 }
 
 #[cfg(test)]

@@ -57,7 +57,8 @@ fn with_instances(input: &Input<'_>, spec: &Value) -> Result<Vservice, Failure> 
         ports: ports.map(|(index, one)| port(input, index, one)).collect::<Result<_, _>>()?,
         expose: match spec["type"].as_str() {
             Some("NodePort") => Exposure::NodePorts,
-            Some("LoadBalancer") => Exposure::Servers,
+            Some("LoadBalancer") if spec["loadBalancerClass"].is_null() => Exposure::Servers,
+            Some("LoadBalancer") if spec["allocateLoadBalancerNodePorts"] != false => Exposure::NodePorts,
             _ => Exposure::Cluster,
         },
         spread: if spec["sessionAffinity"] == "ClientIP" { Spread::Source } else { Spread::Turns },

@@ -104,8 +104,12 @@ fn parse_row(line: &str) -> Option<(&str, Verdict, &str)> {
 
 /// Returns the warnings for an object in its preferred version, or the fields that Roost refuses.
 pub fn check(kind: Kind, document: &Value) -> Result<Vec<String>, Failure> {
+    if kind.is_custom() {
+        return Ok(Vec::new());
+    }
     if let Some(rule) = Rule::find(kind.as_str(), "*") {
-        return Ok(vec![format!("this {} is stored, but has no effect. {}", kind.as_str(), rule.note)]);
+        let warning = || format!("this {} is stored, but has no effect. {}", kind.as_str(), rule.note);
+        return Ok((rule.verdict == Verdict::NoEffect).then(warning).into_iter().collect());
     }
     let mut findings = Findings::default();
     if let Some(node) = schema::of(kind.preferred()) {

@@ -41,7 +41,7 @@ fn only_values_that_matter_cause_warnings_and_refusals() {
     assert!(pod(json!({"priority": 5})).unwrap()[0].starts_with("spec.priority: has no effect."));
     let failure = pod(json!({"volumes": [{"name": "a"}, {"name": "b", "csi": {"driver": "x"}}]})).unwrap_err();
     assert_eq!(failure.causes[0].field, "spec.volumes[1].csi");
-    assert_eq!(check(Kind::Role, &json!({})).unwrap().len(), 1);
+    assert!(check(Kind::Role, &json!({})).unwrap().is_empty());
     assert!(describe("Pod", "spec").is_some() && describe("PodCondition", "status").is_none());
 }
 

@@ -26,6 +26,12 @@ fn namespace(snapshot: Snapshot<'_>, name: &str, is_deleting: bool) -> Value {
     // A project does not record when its deletion began.
     set(&mut document, &["metadata", "deletionTimestamp"], is_deleting.then(|| time(identity.created)));
     set(&mut document, &["status", "phase"], if is_deleting { "Terminating" } else { "Active" });
+    let project = snapshot.state.projects.id_of(name).filter(|_| is_deleting);
+    if let Some(finalizer) = project.and_then(|project| crate::finalizers::first_in(snapshot.state, project)) {
+        let (waits, why) =
+            (condition("NamespaceFinalizersRemaining", Some(true), identity.created), format!("it waits for {finalizer}"));
+        set(&mut document, &["status", "conditions"], vec![explained(waits, "SomeFinalizersRemain", &why)]);
+    }
     identity.object("", document)
 }
 
@@ -56,7 +62,7 @@ fn node(snapshot: Snapshot<'_>, server: &ServerSpec) -> Value {
     let mut capacity = amounts(facts.cpu, facts.memory);
     // Each pod has an address, which is not that of the network, the bridge or the broadcast.
     set(&mut capacity, &["pods"], u32::from(server.subnet.hostmask()).saturating_sub(2).to_string());
-    let (labels, version) = (plan::server_labels(server), discovery::document("/version").unwrap_or_default());
+    let (labels, version) = (plan::server_labels(server), discovery::document("/version", &[]).unwrap_or_default());
     let info = json!({
         "architecture": labels.get("kubernetes.io/arch").unwrap_or(&facts.arch), "operatingSystem": "linux",
         "kernelVersion": facts.kernel, "osImage": facts.os, "containerRuntimeVersion": format!("roost://{}", facts.version),
@@ -82,7 +88,7 @@ pub(super) fn default_account(snapshot: Snapshot<'_>) -> Item<'_> {
 /// Returns the built-in StorageClass or IngressClass.
 pub(super) fn default_class(snapshot: Snapshot<'_>, kind: Kind) -> Item<'_> {
     let mut document = match kind {
-        Kind::IngressClass => json!({"spec": {"controller": "roost/webserver"}}),
+        Kind::IngressClass => json!({"spec": {"controller": crate::ingress_class::CONTROLLER}}),
         _ => {
             json!({
                 "provisioner": CLASS, "reclaimPolicy": "Delete", "volumeBindingMode": "Immediate", "allowVolumeExpansion": true,
@@ -90,6 +96,7 @@ pub(super) fn default_class(snapshot: Snapshot<'_>, kind: Kind) -> Item<'_> {
         }
     };
     let annotation = format!("{}.kubernetes.io/is-default-class", kind.as_str().to_ascii_lowercase());
-    set(&mut document, &["metadata", "annotations", annotation.as_str()], "true");
+    let is_default = kind != Kind::IngressClass || crate::ingress_class::default(snapshot.state).is_none();
+    set(&mut document, &["metadata", "annotations", annotation.as_str()], is_default.to_string());
     Item::of(snapshot.namespace_identity(project::DEFAULT).child(kind, CLASS.to_owned()).object("", document))
 }

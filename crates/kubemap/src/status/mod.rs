@@ -5,7 +5,9 @@ mod batch;
 mod budgets;
 mod cluster;
 mod controllers;
+mod custom;
 pub(crate) mod document;
+pub mod in_cluster;
 mod load;
 mod marks;
 mod native;
@@ -15,6 +17,7 @@ mod pod_status;
 mod pods;
 mod quota;
 mod revisions;
+mod roles;
 pub(crate) mod snapshot;
 mod storage;
 mod stored;
@@ -28,10 +31,12 @@ use kubeobject::Kind;
 use serde_json::Value;
 
 pub use budgets::eviction_obstacle;
+pub use custom::CustomObjects;
 pub use document::{Item, time};
 pub use load::with_load;
 pub use marks::{FormerIdentity, count_pod_deletion};
 pub use pods::{PodRef, find_pod, pod_name};
+pub use roles::INACTIVE;
 pub use snapshot::Snapshot;
 pub use storage::{claim_to_store, volume_to_store};
 pub use stored::current;
@@ -44,16 +49,19 @@ use workload::Workload;
 /// hides a derived one with the same name.
 pub fn list(snapshot: Snapshot<'_>, kind: Kind) -> Vec<Item<'_>> {
     let mut items: Vec<_> = match kind {
+        Kind::Custom(_) => CustomObjects::new(snapshot, kind).map(|objects| objects.list()).unwrap_or_default(),
         Kind::Pod => pod_object::items(pods::all(snapshot)),
         Kind::Namespace => cluster::namespaces(snapshot),
         // The Endpoints of a Service with a selector are derived, even if others were stored before it had one.
         Kind::Endpoints => network::endpoints(snapshot, kind).into_iter().chain(stored_items(snapshot, kind)).collect(),
+        _ if kubeobject::rbac::is_policy(kind) => roles::items(snapshot, kind),
         _ if kind.pod_template().is_some() => {
             Workload::all(snapshot).into_iter().filter(|workload| workload.kind == kind).map(workload_item).collect()
         }
         _ => stored_items(snapshot, kind).collect(),
     };
     items.extend(derived(snapshot, kind));
+    items.extend(in_cluster::item(snapshot, kind));
     items.order_by(|a, b| a.name.cmp(&b.name));
     items.dedup_by(|a, b| a.name == b.name);
     items

@@ -35,7 +35,7 @@ type Subsets<'a> = BTreeMap<Vec<Option<u16>>, Vec<Member<'a>>>;
 
 pub(super) fn service(snapshot: Snapshot<'_>, stored: Stored<'_>) -> Value {
     let Some((name, vservice)) = snapshot.vservice(stored).filter(|(_, own)| own.expose == Exposure::Servers) else {
-        return json!({"loadBalancer": {}});
+        return if stored.spec()["loadBalancerClass"].is_null() { json!({"loadBalancer": {}}) } else { written_status(stored) };
     };
     if let Some(port) = vservice.ports.iter().find(|port| !port.published) {
         let message =
@@ -55,10 +55,18 @@ pub(super) fn service(snapshot: Snapshot<'_>, stored: Stored<'_>) -> Value {
 }
 
 pub(super) fn ingress(snapshot: Snapshot<'_>, stored: Stored<'_>) -> Value {
+    if crate::ingress_class::is_foreign(snapshot.state, stored.manifest) {
+        return written_status(stored);
+    }
     if stored.manifest.waiting.is_some() {
         return json!({"loadBalancer": {}});
     }
     load_balancer(crate::compile::ingress::addresses(snapshot.state, snapshot.project).into_iter().map(IpAddr::V4))
+}
+
+/// Returns the status that another controller has written.
+fn written_status(stored: Stored<'_>) -> Value {
+    stored.manifest.document.get("status").cloned().unwrap_or_else(|| json!({"loadBalancer": {}}))
 }
 
 fn load_balancer(addresses: impl Iterator<Item = IpAddr>) -> Value {

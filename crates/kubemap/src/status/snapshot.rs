@@ -1,7 +1,7 @@
 //! One project's view of the cluster state, and its stored manifests.
 
 use api::object::{ObjectKind, ObjectMeta, ObjectRef, Uid};
-use api::project::{ProjectId, ProjectScope};
+use api::project::ProjectId;
 use api::resource::{self, Manifest, Record, Spec, Vservice};
 use api::{ClusterState, Name, Timestamp, reader::Reader};
 use kubeobject::Kind;
@@ -80,20 +80,15 @@ impl<'a> Snapshot<'a> {
     }
 
     pub(crate) fn manifests(self, kind: Kind) -> impl Iterator<Item = Stored<'a>> {
-        let prefix = format!("{}-", kind.as_str().to_ascii_lowercase());
-        let records = self.state.records.in_scope(resource::Kind::Manifest, ProjectScope::One(self.project_of(kind)));
-        records.filter(move |record| record.name.local().starts_with(&prefix)).filter_map(|record| Stored::of(record))
+        Manifest::all(self.state, self.project_of(kind), kind.record_key()).filter_map(|(record, _)| Stored::of(record))
     }
 
     pub(crate) fn all_manifests(self) -> impl Iterator<Item = Stored<'a>> {
-        self.state
-            .records
-            .in_scope(resource::Kind::Manifest, ProjectScope::One(self.project))
-            .filter_map(|record| Stored::of(record))
+        Manifest::built_in(self.state, self.project).filter_map(|record| Stored::of(record))
     }
 
     pub(crate) fn manifest(self, kind: Kind, name: &str) -> Option<Stored<'a>> {
-        let name = Manifest::record_name(kind.as_str(), name).ok()?.stored(self.project_of(kind)).ok()?;
+        let name = Manifest::record_name(kind.record_key(), name).ok()?.stored(self.project_of(kind)).ok()?;
         Stored::of(self.state.records.get(resource::Kind::Manifest, &name)?)
     }
 

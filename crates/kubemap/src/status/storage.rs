@@ -62,10 +62,14 @@ impl Overlay {
             bind(document, name);
         }
         if let Some(deleted) = self.deleted {
+            let is_marked = crate::finalizers::is_terminating(document);
             let kind = if document["kind"] == Kind::PersistentVolume.as_str() { "pv" } else { "pvc" };
             set(document, &["metadata", "deletionTimestamp"], time(deleted));
             set(document, &["metadata", "deletionGracePeriodSeconds"], 0);
-            set(document, &["metadata", "finalizers"], json!([format!("kubernetes.io/{kind}-protection")]));
+            // A client that writes the object back must not seem to add a finalizer.
+            if !is_marked && !crate::finalizers::is_held(document) {
+                set(document, &["metadata", "finalizers"], json!([format!("kubernetes.io/{kind}-protection")]));
+            }
         }
     }
 }

@@ -11,7 +11,7 @@ use super::workload::Workload;
 /// Returns a manifest's document as a write sees it: with its UID, its creation time and its job's number of replicas, and
 /// without a status. It is null for a record of another kind.
 pub fn current(snapshot: Snapshot<'_>, record: &Record) -> Value {
-    let Some(stored) = Stored::of(record) else { return Value::Null };
+    let Some(stored) = Stored::of(record) else { return super::custom::current(snapshot, record).unwrap_or_default() };
     let mut document = stored.identity(snapshot).object(snapshot.namespace, Value::clone(&stored.manifest.document));
     if let Some(count) = replicas(snapshot, stored) {
         set(&mut document, &["spec", "replicas"], count);

@@ -57,7 +57,7 @@ impl Fixture {
         let metadata = json!({"name": "web", "annotations": {"team": "a"}});
         let document = Arc::new(json!({"kind": kind.as_str(), "metadata": metadata, "spec": {}}));
         let mut fixture = Self {
-            manifest: Manifest { document, confidential: None, revisions: Vec::new(), waiting: None, by_administrator: false },
+            manifest: Manifest { document, ..Manifest::default() },
             job: JobSpec::new(names::job(kind, "web").unwrap().into_unqualified(), template("old"), START),
             plan: JobPlan { placements: vec![placement(1, 1)], ..JobPlan::default() },
             report: json!({"phase": "running", "health": "healthy"}),

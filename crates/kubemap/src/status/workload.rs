@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use api::plan::{JobPlan, TaskStatus, WorkloadId};
-use api::project::ProjectScope;
 use api::resource::{self, manifest::ManifestWait};
 use api::spec::{ContainerSpec, JobSpec, PodTemplate};
 use api::{Name, Timestamp};
@@ -40,7 +39,7 @@ impl<'a> Workload<'a> {
     /// Returns the project's workloads, with those that have a manifest first.
     pub fn all(snapshot: Snapshot<'a>) -> Vec<Self> {
         let Snapshot { state, project, .. } = snapshot;
-        let records = state.records.in_scope(resource::Kind::Manifest, ProjectScope::One(project));
+        let records = resource::Manifest::built_in(state, project);
         let mut all: Vec<_> = records.filter_map(|record| Self::of_manifest(snapshot, Stored::of(record)?)).collect();
         let declared: BTreeMap<&Name, Stored<'a>> =
             all.iter().filter_map(|one| Some((&one.job?.name, one.stored?))).collect_map();
@@ -142,6 +141,7 @@ impl<'a> Workload<'a> {
             Some(job) if job.placement.global && !job.stopped => plan::eligible_servers(self.snapshot.state, job).len(),
             Some(job) if self.waiting().is_none() && job.stopped => 0,
             Some(job) if self.waiting().is_none() => job.count as usize,
+            _ if self.stored.is_some_and(|one| crate::finalizers::is_terminating(&one.manifest.document)) => 0,
             _ if self.kind == Kind::DaemonSet => self.snapshot.state.servers.len(),
             _ if self.spec()["suspend"] == true => 0,
             _ => self.spec()["replicas"].as_u64().unwrap_or(1) as usize,

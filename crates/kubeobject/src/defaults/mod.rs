@@ -1,10 +1,12 @@
 //! The values that Kubernetes 1.34 gives to the fields that a client omits.
 
+pub(crate) mod definition;
 pub(crate) mod edit;
 mod pod;
 mod service;
 #[cfg(test)]
 mod tests;
+mod webhook;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -38,12 +40,14 @@ pub fn apply(kind: Kind, object: &mut Value, old: Option<&Value>) {
         Kind::DaemonSet => rolling_update(object, "updateStrategy", json!({"maxUnavailable": 1, "maxSurge": 0})),
         Kind::StatefulSet => each(object, "spec", stateful_set),
         Kind::Job => job(object),
+        Kind::CustomResourceDefinition => each(object, "spec", definition::apply),
         Kind::Service => each(object, "spec", |spec| service::apply(spec, old.map(|old| &old["spec"]))),
         Kind::Secret => encode_string_data(object),
         Kind::PersistentVolume => fill_each(object, "spec.hostPath", json!({"type": ""})),
         Kind::IngressClass => fill_each(object, "spec.parameters", json!({"scope": "Cluster"})),
         Kind::NetworkPolicy => each(object, "spec", network_policy),
         Kind::HorizontalPodAutoscaler => each(object, "spec", autoscaler),
+        Kind::MutatingWebhookConfiguration | Kind::ValidatingWebhookConfiguration => webhook::apply(kind, object),
         Kind::RoleBinding | Kind::ClusterRoleBinding => each(object, "subjects", |subject| {
             if subject["kind"] != "ServiceAccount" {
                 fill(subject, json!({"apiGroup": RBAC_GROUP}));

@@ -4,12 +4,14 @@
 //! one definition at a time, and not kept. Of the operations, they give only what kubectl and Helm read.
 
 mod binary;
+mod custom;
 
 use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
 
-use crate::discovery::{GIT_VERSION, base_path, verbs};
+use crate::custom::Definition;
+use crate::discovery::{GIT_VERSION, Served, base_path, served, verbs};
 use crate::resource::Resource;
 use crate::schema::{Field, Flag, Shape, Type};
 
@@ -28,11 +30,12 @@ const KIND_EXTENSION: &str = "x-kubernetes-group-version-kind";
 pub type Describe = fn(type_name: &str, field: &str) -> Option<String>;
 
 /// Returns the content type and the content of the document at a path. `accept` is the request's `Accept` header.
-pub fn document(path: &str, accept: &str, describe: Describe) -> Option<(&'static str, Vec<u8>)> {
+pub fn document(path: &str, accept: &str, describe: Describe, definitions: &[Definition]) -> Option<(&'static str, Vec<u8>)> {
     let info = json!({"title": "Kubernetes", "version": GIT_VERSION});
+    let mut resources = served(definitions);
     let text = match path.strip_prefix("/openapi/")?.trim_end_matches('/') {
         "v2" => {
-            let builder = Builder { is_v3: false, describe, resources: Resource::all().collect() };
+            let builder = Builder { is_v3: false, describe, resources };
             if accept.contains("protobuf") {
                 return Some((PROTOBUF, binary::document(&info, builder.paths(), builder.definitions())));
             }
@@ -41,13 +44,13 @@ pub fn document(path: &str, accept: &str, describe: Describe) -> Option<(&'stati
         }
         "v3" => {
             let link = |base: String| (base[1..].to_owned(), json!({"serverRelativeURL": format!("/openapi/v3{base}")}));
-            let paths: Map<String, Value> = Resource::all().map(base_path).map(link).collect();
+            let paths: Map<String, Value> = resources.iter().map(|(one, _)| link(base_path(one))).collect();
             json!({"paths": paths}).to_string()
         }
         rest => {
             let base = rest.strip_prefix("v3")?;
-            let builder =
-                Builder { is_v3: true, describe, resources: Resource::all().filter(|one| base_path(one) == base).collect() };
+            resources.retain(|(one, _)| base_path(one) == base);
+            let builder = Builder { is_v3: true, describe, resources };
             if builder.resources.is_empty() {
                 return None;
             }
@@ -95,26 +98,33 @@ fn group_version_kind(resource: &Resource) -> Value {
     json!({"group": resource.group(), "version": resource.version(), "kind": resource.kind.as_str()})
 }
 
-struct Builder {
+struct Builder<'a> {
     is_v3: bool,
     describe: Describe,
-    resources: Vec<&'static Resource>,
+    resources: Vec<Served<'a>>,
 }
 
-impl Builder {
+impl Builder<'_> {
     fn definitions(&self) -> impl Iterator<Item = (String, Value)> {
         let (mut found, mut kinds) = (BTreeMap::new(), BTreeMap::new());
-        for &resource in &self.resources {
+        let metadata = Shape::parse("meta.v1.ObjectMeta");
+        collect(metadata, &mut found);
+        for &(resource, _) in &self.resources {
             collect(shape_of(resource), &mut found);
             kinds.insert(definition_name(shape_of(resource)).unwrap_or_default(), resource);
         }
-        found.into_iter().map(move |(name, shape)| {
+        let built_in = found.into_iter().map(move |(name, shape)| {
             let mut schema = self.schema(shape);
             if let Some(&resource) = kinds.get(&name) {
                 schema[KIND_EXTENSION] = json!([group_version_kind(resource)]);
             }
             (name, schema)
-        })
+        });
+        built_in.chain(self.resources.iter().filter_map(move |&(resource, definition)| {
+            let mut schema = custom::published(definition?.schema(resource), &self.reference(metadata), self.is_v3);
+            schema[KIND_EXTENSION] = json!([group_version_kind(resource)]);
+            Some((custom::name(resource), schema))
+        }))
     }
 
     fn schema(&self, shape: Shape) -> Value {
@@ -130,7 +140,8 @@ impl Builder {
             Shape::String | Shape::Quantity => json!({"type": "string"}),
             Shape::Bytes => json!({"type": "string", "format": "byte"}),
             Shape::Time | Shape::MicroTime => json!({"type": "string", "format": "date-time"}),
-            Shape::Raw => json!({"type": "object"}),
+            Shape::Float => json!({"type": "number", "format": "double"}),
+            Shape::Raw | Shape::Schema(_) => json!({"type": "object"}),
             Shape::List(element) => json!({"type": "array", "items": self.reference(Shape::parse(element))}),
             Shape::Map(element) => json!({"type": "object", "additionalProperties": self.reference(Shape::parse(element))}),
             Shape::Struct(one) => {
@@ -181,7 +192,7 @@ impl Builder {
     }
 
     fn paths(&self) -> impl Iterator<Item = (String, Value)> {
-        self.resources.iter().flat_map(move |&resource| {
+        self.resources.iter().flat_map(move |&(resource, _)| {
             let scope = if resource.is_namespaced { "/namespaces/{namespace}" } else { "" };
             let collection = format!("{}{scope}/{}", base_path(resource), resource.plural);
             let object = format!("{collection}/{{name}}");
@@ -216,11 +227,12 @@ impl Builder {
         let parameters: Value = names.iter().map(|name| self.parameter("query", name)).collect();
         let mut operation = json!({"parameters": parameters, "responses": {"200": {"description": "OK"}}});
         operation[KIND_EXTENSION] = group_version_kind(resource);
+        let types = PATCH_TYPES.iter().copied().filter(|name| !(resource.kind.is_custom() && name.contains("strategic")));
         if method == "patch" && self.is_v3 {
-            let content: Value = PATCH_TYPES.iter().map(|&name| (name, json!({"schema": {}}))).collect();
+            let content: Value = types.map(|name| (name, json!({"schema": {}}))).collect();
             operation["requestBody"] = json!({"content": content, "required": true});
         } else if method == "patch" {
-            operation["consumes"] = json!(PATCH_TYPES);
+            operation["consumes"] = types.collect();
         }
         operation
     }
@@ -236,7 +248,7 @@ mod tests {
     use super::*;
 
     fn get(path: &str) -> Value {
-        serde_json::from_slice(&document(path, JSON, |name, field| Some(format!("{name}.{field}"))).unwrap().1).unwrap()
+        serde_json::from_slice(&document(path, JSON, |name, field| Some(format!("{name}.{field}")), &[]).unwrap().1).unwrap()
     }
 
     #[test]
@@ -249,7 +261,7 @@ mod tests {
                 assert!(document.pointer(pointer).is_some(), "{pointer}");
             }
         }
-        assert_eq!(document("/openapi/v3/apis/apps/v9", JSON, |_, _| None), None);
+        assert_eq!(document("/openapi/v3/apis/apps/v9", JSON, |_, _| None, &[]), None);
     }
 
     #[test]

@@ -42,10 +42,10 @@ pub(super) fn read(document: &Value) -> Vec<Entry> {
 }
 
 /// Removes and returns a manager's entry, or returns an empty one.
-pub(super) fn take(entries: &mut Vec<Entry>, manager: &str, operation: Operation) -> Entry {
+pub(super) fn take(entries: &mut Vec<Entry>, manager: &str, operation: Operation, subresource: &str) -> Entry {
     match entries
         .iter()
-        .position(|entry| entry.manager == manager && entry.operation == operation && entry.subresource.is_empty())
+        .position(|entry| entry.manager == manager && entry.operation == operation && entry.subresource == subresource)
     {
         Some(index) => entries.remove(index),
         None => Entry {
@@ -53,7 +53,7 @@ pub(super) fn take(entries: &mut Vec<Entry>, manager: &str, operation: Operation
             operation,
             time: String::new(),
             fields: FieldSet::default(),
-            subresource: String::new(),
+            subresource: subresource.to_owned(),
         },
     }
 }
@@ -65,7 +65,7 @@ pub(super) fn write(resource: &Resource, document: &mut Value, mut entries: Vec<
     sort(&mut entries);
     let first_update = entries.partition_point(|entry| entry.operation == Operation::Apply);
     if entries.len() - first_update > MAX_UPDATES {
-        let mut combined = take(&mut entries, COMBINED_MANAGER, Operation::Update);
+        let mut combined = take(&mut entries, COMBINED_MANAGER, Operation::Update, "");
         let last_combined = entries.len() - MAX_UPDATES;
         for entry in entries.drain(first_update..=last_combined) {
             combined.fields.include(&entry.fields);
@@ -82,7 +82,9 @@ pub(super) fn write(resource: &Resource, document: &mut Value, mut entries: Vec<
 }
 
 fn sort(entries: &mut [Entry]) {
-    entries.sort_by(|a, b| (a.operation, &a.time, &a.manager).cmp(&(b.operation, &b.time, &b.manager)));
+    entries.sort_by(|a, b| {
+        (a.operation, &a.time, &a.manager, &a.subresource).cmp(&(b.operation, &b.time, &b.manager, &b.subresource))
+    });
 }
 
 fn encode(resource: &Resource, entry: &Entry) -> Value {

@@ -3,6 +3,7 @@
 //! Objects and recorded paths are in the preferred version, whichever version a client uses.
 
 mod entries;
+mod layout;
 mod set;
 mod walk;
 
@@ -11,13 +12,15 @@ use serde_json::{Value, json};
 pub(crate) use self::entries::has_same_owners;
 use self::{
     entries::{Entry, Operation},
+    layout::Layout,
     set::FieldSet,
 };
 use crate::{
     convert,
+    defaults::edit::take,
     failure::{Cause, Failure, Reason, Result},
     resource::Resource,
-    schema::{self, Node},
+    schema,
 };
 
 /// The annotation in which client-side apply keeps the previous manifest.
@@ -37,12 +40,16 @@ pub struct Manager<'a> {
     pub time: &'a str,
     /// Whether an apply takes conflicting fields from their owners.
     pub force: bool,
+    /// The subresource of the request, or empty text.
+    pub subresource: &'a str,
+    /// The OpenAPI schema of a custom kind, in the version of the request.
+    pub schema: &'a Value,
 }
 
 /// Merges a manager's complete intent into an object, and removes what only that manager owned and now omits.
 pub fn apply(resource: &Resource, current: Option<&Value>, applied: &Value, manager: Manager<'_>) -> Result<Value> {
     let resource = resource.kind.preferred();
-    let node = schema::of(resource).ok_or_else(|| Failure::new(Reason::MethodNotAllowed, "this kind cannot be applied"))?;
+    let node = Layout::of(resource, manager.schema);
     if !applied["metadata"]["managedFields"].is_null() {
         return Err(Failure::bad_request("metadata.managedFields must be nil"));
     }
@@ -50,15 +57,15 @@ pub fn apply(resource: &Resource, current: Option<&Value>, applied: &Value, mana
     let live = current.unwrap_or(&blank);
     let mut entries = entries::read(live);
     if entries.is_empty() {
-        let mut untracked = entries::take(&mut entries, "before-first-apply", Operation::Update);
+        let mut untracked = entries::take(&mut entries, "before-first-apply", Operation::Update, "");
         untracked.fields = walk::changed(node, Some(&blank), live).ownable();
         entries.push(untracked);
     }
-    let mut own = entries::take(&mut entries, manager.name, Operation::Apply);
+    let mut own = entries::take(&mut entries, manager.name, Operation::Apply, manager.subresource);
     let specified = walk::specified(node, applied);
     let mut owned = specified.clone();
     entries.iter().for_each(|entry| owned.include(&entry.fields));
-    let mut merged = walk::merge(node, live, applied)?;
+    let mut merged = walk::merge(node, live, applied, Some(&owned))?;
     walk::prune(node, &mut merged, &own.fields, &owned);
 
     let mut changed = walk::changed(node, Some(live), &merged).ownable();
@@ -87,7 +94,7 @@ pub fn apply(resource: &Resource, current: Option<&Value>, applied: &Value, mana
 /// none until its next apply.
 pub fn record_update(resource: &Resource, old: Option<&Value>, new: &mut Value, manager: Manager<'_>) {
     let resource = resource.kind.preferred();
-    let Some(node) = schema::of(resource) else { return };
+    let node = Layout::of(resource, manager.schema);
     let mut entries = entries::read(new);
     if entries.is_empty() && new.pointer("/metadata/managedFields") != Some(&json!([{}])) {
         entries = old.map(entries::read).unwrap_or_default();
@@ -100,7 +107,7 @@ pub fn record_update(resource: &Resource, old: Option<&Value>, new: &mut Value, 
         lost.include(&changed);
         entries.iter_mut().for_each(|entry| entry.fields.exclude(&lost));
         if !changed.is_empty() {
-            let mut own = entries::take(&mut entries, manager.name, Operation::Update);
+            let mut own = entries::take(&mut entries, manager.name, Operation::Update, manager.subresource);
             own.fields.include(&changed);
             own.time = manager.time.to_owned();
             entries.push(own);
@@ -109,11 +116,20 @@ pub fn record_update(resource: &Resource, old: Option<&Value>, new: &mut Value, 
     entries::write(resource, new, entries);
 }
 
+/// Takes the metadata that the server itself has removed from `old` away from its managers.
+pub fn record_removal(resource: &Resource, old: &Value, new: &mut Value) {
+    record_update(resource, Some(old), new, Manager { name: "", time: "", force: false, subresource: "", schema: &Value::Null });
+}
+
 /// Returns an object with only the structures that every object of its kind has.
 fn blank(resource: &Resource) -> Value {
     let bare = json!({"apiVersion": resource.api_version, "kind": resource.kind.as_str(), "metadata": {}});
     let mut document = bare.clone();
-    if schema::normalise(resource, &mut document).is_ok() { document } else { bare }
+    if schema::normalise(resource, &mut document).is_err() {
+        return bare;
+    }
+    take(&mut document, "status");
+    document
 }
 
 fn check_conflicts(resource: &Resource, others: &[Entry], changed: &FieldSet) -> Result<()> {
@@ -140,10 +156,12 @@ fn check_conflicts(resource: &Resource, others: &[Entry], changed: &FieldSet) ->
 }
 
 /// Returns the fields that still have the value of the last client-side apply.
-fn client_side_fields(node: Node, live: &Value) -> Option<FieldSet> {
+fn client_side_fields(node: Layout, live: &Value) -> Option<FieldSet> {
     let manifest: Value = serde_json::from_str(live["metadata"]["annotations"][LAST_APPLIED].as_str()?).ok()?;
-    let resource = Resource::find(manifest["apiVersion"].as_str()?, live["kind"].as_str()?)?;
-    let manifest = convert::to_preferred(resource, manifest).ok()?;
+    let manifest = match Resource::find(manifest["apiVersion"].as_str()?, live["kind"].as_str()?) {
+        Some(resource) => convert::to_preferred(resource, manifest).ok()?,
+        None => manifest,
+    };
     let mut fields = walk::specified(node, &manifest);
     fields.exclude(&walk::changed(node, Some(live), &manifest));
     Some(fields)

@@ -41,6 +41,10 @@ impl FieldSet {
         !self.is_member && self.children.is_empty()
     }
 
+    pub fn has_children(&self) -> bool {
+        !self.children.is_empty()
+    }
+
     pub fn child(&self, step: &str) -> Option<&Self> {
         self.children.get(step)
     }
@@ -74,7 +78,6 @@ impl FieldSet {
             ".": {}, "f:name": {}, "f:namespace": {}, "f:uid": {}, "f:creationTimestamp": {}, "f:selfLink": {},
             "f:generation": {}, "f:managedFields": {}, "f:resourceVersion": {},
         }})));
-        self.children.remove("f:status");
         self
     }
 

@@ -9,8 +9,9 @@ use std::sync::LazyLock;
 use serde::Deserialize;
 
 pub use self::normalise::normalise;
+pub(crate) use self::normalise::{MAX_UNKNOWN, number};
 use crate::failure::{Failure, Reason, Result};
-use crate::resource::Resource;
+use crate::resource::{Resource, is_built_in_group};
 
 /// The number of structs in one object. A struct can take two bytes in a request and a kilobyte in memory.
 const MAX_STRUCTS: usize = 30_000;
@@ -73,6 +74,7 @@ pub(crate) enum Shape {
     Bool,
     Int32,
     Int64,
+    Float,
     String,
     Bytes,
     Quantity,
@@ -81,9 +83,20 @@ pub(crate) enum Shape {
     MicroTime,
     /// Any JSON.
     Raw,
+    /// The OpenAPI schema in a definition, or what may stand in its place.
+    Schema(Alternative),
     List(&'static str),
     Map(&'static str),
     Struct(&'static Type<'static>),
+}
+
+/// What a field accepts instead of a schema.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Alternative {
+    None,
+    Bool,
+    /// A list, with the notation of its elements.
+    List(&'static str),
 }
 
 impl Shape {
@@ -92,6 +105,11 @@ impl Shape {
             "bool" => Self::Bool,
             "int32" => Self::Int32,
             "int64" => Self::Int64,
+            "float64" => Self::Float,
+            "JSONSchemaProps" => Self::Schema(Alternative::None),
+            "JSONSchemaPropsOrBool" => Self::Schema(Alternative::Bool),
+            "JSONSchemaPropsOrArray" => Self::Schema(Alternative::List("JSONSchemaProps")),
+            "JSONSchemaPropsOrStringArray" => Self::Schema(Alternative::List("string")),
             "string" => Self::String,
             "bytes" => Self::Bytes,
             "Quantity" => Self::Quantity,
@@ -117,6 +135,11 @@ impl Type<'static> {
         TABLE.types.get(TABLE.types.binary_search_by(|one| one.name.cmp(name)).ok()?)
     }
 
+    /// Returns the struct behind [`Shape::Schema`].
+    pub(crate) fn of_schemas() -> Option<&'static Self> {
+        Self::named("apiextensions.v1.JSONSchemaProps")
+    }
+
     /// Returns the type for an object's `apiVersion` and `kind`.
     pub(crate) fn find(api_version: &str, kind: &str) -> Option<&'static Self> {
         if kind == "DeleteOptions" {
@@ -124,7 +147,7 @@ impl Type<'static> {
             return Self::named("meta.v1.DeleteOptions");
         }
         let (group, version) = api_version.split_once('/').unwrap_or(("core", api_version));
-        Self::named(&format!("{}.{version}.{kind}", group.split('.').next()?))
+        Self::named(&format!("{}.{version}.{kind}", group.split('.').next()?)).filter(|_| is_built_in_group(group))
     }
 
     pub(crate) fn short_name(&self) -> &'static str {
@@ -168,13 +191,18 @@ pub struct Node {
     is_atomic: bool,
 }
 
-/// Returns the schema of a resource in its own version.
+/// Returns the schema of a built-in resource in its own version.
 pub fn of(resource: &Resource) -> Option<Node> {
     let shape = Shape::Struct(Type::find(resource.api_version, resource.kind.as_str())?);
     Some(Node { shape, field: None, is_atomic: false })
 }
 
 impl Node {
+    /// Returns the schema of every object's `metadata`.
+    pub(crate) fn metadata() -> Self {
+        Self { shape: Shape::parse("meta.v1.ObjectMeta"), field: None, is_atomic: false }
+    }
+
     pub fn field(self, name: &str) -> Option<Self> {
         Some(self.definition()?.field(name)?.node())
     }
@@ -263,7 +291,11 @@ mod tests {
         for one in &TABLE.types {
             assert!(one.fields.is_sorted_by_key(|field| field.name));
             for name in one.fields.iter().map(|field| field.shape.trim_start_matches(['[', ']', '{', '}'])) {
-                assert_eq!(matches!(Shape::parse(name), Shape::Raw), matches!(name, "RawExtension" | "FieldsV1"), "{name}");
+                assert_eq!(
+                    matches!(Shape::parse(name), Shape::Raw),
+                    matches!(name, "RawExtension" | "FieldsV1" | "JSON"),
+                    "{name}"
+                );
             }
         }
     }

@@ -1,16 +1,16 @@
-//! Gives an object the form that it has after Go has decoded and encoded it. No type is recursive, so the table bounds the depth.
+//! Gives an object the form that it has after Go has decoded and encoded it.
 
 use base64::Engine;
 use base64::engine::{GeneralPurpose, GeneralPurposeConfig};
 use serde_json::{Map, Value, json};
 
-use super::{Field, Flag, Shape, Type, count_struct};
+use super::{Alternative, Field, Flag, Node, Shape, Type, count_struct};
 use crate::failure::{Failure, Result, WrongType};
 use crate::quantity;
 use crate::resource::Resource;
 
 /// The number of unknown fields that are reported. Each may become a header of the response.
-const MAX_UNKNOWN: usize = 100;
+pub(crate) const MAX_UNKNOWN: usize = 100;
 
 /// Go's decoder ignores the unused bits of the last character.
 const BASE64: GeneralPurpose =
@@ -19,10 +19,15 @@ const BASE64: GeneralPurpose =
 /// Checks an object's types, removes its unknown fields and returns their paths, such as `spec.containers[0].imag`.
 ///
 /// It drops nulls and optional zeros, and makes quantities, times and Base64 canonical. It adds the fields that Go always writes,
-/// such as a container's `resources: {}` and `name: ""`, and a Service's `targetPort: 0`.
+/// such as a container's `resources: {}` and `name: ""`, and a Service's `targetPort: 0`. Of a custom resource, it handles only
+/// the metadata.
 pub fn normalise(resource: &Resource, object: &mut Value) -> Result<Vec<String>> {
     let mut walk = Walk { resource, path: Vec::new(), unknown: Vec::new(), structs: 0 };
-    walk.value(super::of(resource).map_or(Shape::Raw, |node| node.shape), object)?;
+    if let Some(node) = super::of(resource) {
+        walk.value(node.shape, object)?;
+    } else if let Some(metadata) = object.get_mut("metadata") {
+        walk.child(".metadata".to_owned(), Node::metadata().shape, metadata)?;
+    }
     Ok(walk.unknown)
 }
 
@@ -41,7 +46,8 @@ impl Walk<'_> {
         }
         match (shape, value) {
             (Shape::Struct(definition), Value::Object(object)) => self.fields(definition, object)?,
-            (Shape::List(element), Value::Array(items)) => {
+            (Shape::Schema(_), Value::Object(object)) => self.keywords(object)?,
+            (Shape::List(element) | Shape::Schema(Alternative::List(element)), Value::Array(items)) => {
                 for (index, item) in items.iter_mut().enumerate() {
                     self.child(format!("[{index}]"), Shape::parse(element), item)?;
                 }
@@ -82,18 +88,39 @@ impl Walk<'_> {
         Ok(())
     }
 
+    /// Normalises an OpenAPI schema. It visits only the given keywords, because a definition has thousands of small schemas.
+    fn keywords(&mut self, object: &mut Map<String, Value>) -> Result<()> {
+        let definition = Type::of_schemas();
+        for (key, mut value) in std::mem::take(object) {
+            match definition.and_then(|definition| definition.field(&key)) {
+                Some(field) if !value.is_null() => {
+                    self.child(format!(".{key}"), field.shape(), &mut value)?;
+                    if !field.omits(&value) {
+                        object.insert(key, value);
+                    }
+                }
+                None if self.unknown.len() < MAX_UNKNOWN => {
+                    self.unknown.push(format!("{}.{key}", self.path.concat()).split_off(1))
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
     fn mismatch(&self, shape: Shape) -> Failure {
         let expected = match shape {
             Shape::Bool => "true or false",
             Shape::Int32 => "a 32-bit integer",
             Shape::Int64 => "a 64-bit integer",
+            Shape::Float => "a number",
             Shape::String => "a string",
             Shape::Bytes => "a string in Base64",
             Shape::Quantity => "a quantity such as 500m or 1Gi",
             Shape::IntOrString => "a 32-bit integer or a string",
             Shape::Time | Shape::MicroTime => "a time such as 2026-01-31T12:00:00Z",
             Shape::List(_) => "a list",
-            Shape::Raw | Shape::Map(_) | Shape::Struct(_) => "an object",
+            Shape::Raw | Shape::Schema(_) | Shape::Map(_) | Shape::Struct(_) => "an object",
         };
         let (kind, version, path) = (self.resource.kind.as_str(), self.resource.version(), self.path.concat());
         let place = path.strip_prefix('.').unwrap_or("the body");
@@ -106,10 +133,11 @@ impl Walk<'_> {
 /// Returns the canonical form of a scalar, or `None` if the value does not have the shape.
 fn scalar(shape: Shape, value: Value) -> Option<Value> {
     match (shape, &value) {
-        (Shape::Raw, _) | (_, Value::Null) | (Shape::Bool, Value::Bool(_)) => Some(value),
+        (Shape::Raw, _) | (_, Value::Null) | (Shape::Bool | Shape::Schema(Alternative::Bool), Value::Bool(_)) => Some(value),
         (Shape::String | Shape::IntOrString, Value::String(_)) => Some(value),
         (Shape::Int32 | Shape::IntOrString, _) => i32::try_from(value.as_i64()?).ok().map(Value::from),
         (Shape::Int64, _) => value.as_i64().map(Value::from),
+        (Shape::Float, _) => value.as_f64().map(number),
         (Shape::Quantity, _) => quantity::canonical(&value).map(Value::from),
         (Shape::Bytes, Value::String(text)) => Some(BASE64.encode(BASE64.decode(text.replace(['\r', '\n'], "")).ok()?).into()),
         (Shape::Time | Shape::MicroTime, Value::String(text)) => Some(shape.format_time(text.parse().ok()?).into()),
@@ -117,15 +145,20 @@ fn scalar(shape: Shape, value: Value) -> Option<Value> {
     }
 }
 
+/// Returns a number as Go writes it, which is without a fraction if it is whole.
+pub(crate) fn number(value: f64) -> Value {
+    if value.fract() == 0.0 && value.abs() < i64::MAX as f64 { (value as i64).into() } else { value.into() }
+}
+
 impl Shape {
     /// Returns the JSON of Go's zero value, without the fields of a struct.
     pub(crate) fn zero(self) -> Value {
         match self {
             Self::Bool => json!(false),
-            Self::Int32 | Self::Int64 | Self::IntOrString => json!(0),
+            Self::Int32 | Self::Int64 | Self::Float | Self::IntOrString => json!(0),
             Self::String | Self::Bytes => json!(""),
             Self::Quantity => json!("0"),
-            Self::Struct(_) => json!({}),
+            Self::Struct(_) | Self::Schema(_) => json!({}),
             Self::Time | Self::MicroTime | Self::Raw | Self::List(_) | Self::Map(_) => Value::Null,
         }
     }

@@ -26,7 +26,8 @@ pub fn integer(kind: Kind, column: &str, object: &Value) -> Option<i64> {
         (_, "Replicas") => &status["currentReplicas"],
         (_, "Allowed Disruptions") => &status["disruptionsAllowed"],
         (_, "Revision") => &object["revision"],
-        (_, "Count") => &object["count"],
+        (_, "Count") => return Some(number(object["series"].get("count").unwrap_or(&object["count"])).max(1)),
+        (_, "Webhooks") => return items(&object["webhooks"]).count().try_into().ok(),
         (_, "Data") => return entries(&object["data"]).chain(entries(&object["binaryData"])).count().try_into().ok(),
         (_, "Secrets") => return items(&object["secrets"]).count().try_into().ok(),
         (_, "Active") => return items(&status["active"]).count().try_into().ok(),
@@ -108,13 +109,18 @@ fn reference(target: &Value) -> String {
 }
 
 fn event(column: &str, object: &Value, now: i64) -> Option<String> {
+    let times =
+        [&object["series"]["lastObservedTime"], &object["lastTimestamp"], &object["firstTimestamp"], &object["eventTime"]];
+    let age = |times: &[&Value]| {
+        or(times.iter().find(|time| !time.is_null()).map(|time| since(time, now)).unwrap_or_default(), UNKNOWN)
+    };
     Some(match column {
-        "Last Seen" => or(since(&object["lastTimestamp"], now), UNKNOWN),
-        "First Seen" => or(since(&object["firstTimestamp"], now), UNKNOWN),
+        "Last Seen" => age(&times),
+        "First Seen" => age(&times[2..]),
         "Type" | "Reason" | "Message" => text(&object[column.to_lowercase()]),
         "Object" => reference(&object["involvedObject"]).to_lowercase(),
         "Subobject" => text(&object["involvedObject"]["fieldPath"]),
-        "Source" => text(&object["source"]["component"]),
+        "Source" => shown(&object["source"]["component"], &text(&object["reportingComponent"])),
         _ => return None,
     })
 }
@@ -227,6 +233,7 @@ fn other(column: &str, object: &Value) -> Option<String> {
         "ServiceAccounts" => subjects("ServiceAccount", namespaced),
         "cpu" => format!("{}m", usage()),
         "memory" => format!("{}Ki", usage() / 1_024_000),
+        "Holder" => text(&spec["holderIdentity"]),
         "Window" => text(&object["window"]),
         _ => return None,
     })

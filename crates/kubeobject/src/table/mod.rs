@@ -1,7 +1,7 @@
 //! The tables that `kubectl get` prints.
 
 mod cells;
-mod format;
+pub(crate) mod format;
 mod pod;
 #[cfg(test)]
 mod tests;
@@ -47,6 +47,8 @@ const fn headings(kind: Kind) -> &'static str {
         Kind::RoleBinding | Kind::ClusterRoleBinding => "Name,Role,Age,+Users,+Groups,+ServiceAccounts",
         Kind::StorageClass => "Name,Provisioner,ReclaimPolicy,VolumeBindingMode,AllowVolumeExpansion,Age",
         Kind::PodMetrics | Kind::NodeMetrics => "Name,cpu,memory,Window",
+        Kind::Lease => "Name,Holder,Age",
+        Kind::MutatingWebhookConfiguration | Kind::ValidatingWebhookConfiguration => "Name,Webhooks,Age",
         _ => "Name,Created At",
     }
 }

@@ -45,6 +45,12 @@ impl<'a> Field<'a> {
         paths.split(' ').filter_map(|path| self.get(path)).collect()
     }
 
+    /// Returns the field with a name that may contain dots.
+    pub(super) fn child(&self, key: &str) -> Self {
+        let dot = if self.path.is_empty() { "" } else { "." };
+        Self { value: &self.value[key], path: format!("{}{dot}{key:.MAX_KEY_SHOWN$}", self.path), causes: self.causes }
+    }
+
     /// Returns the entry of a map.
     pub(super) fn entry(&self, key: &str) -> Self {
         Self { value: &self.value[key], path: format!("{}[{key:.MAX_KEY_SHOWN$}]", self.path), causes: self.causes }

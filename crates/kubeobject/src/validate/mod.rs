@@ -2,6 +2,8 @@
 
 mod access;
 mod container;
+mod coordination;
+mod custom;
 mod data;
 mod field;
 mod metadata;
@@ -11,6 +13,7 @@ mod syntax;
 #[cfg(test)]
 mod tests;
 mod update;
+mod webhook;
 mod workload;
 
 use std::cell::RefCell;
@@ -19,22 +22,45 @@ use serde_json::Value;
 
 use self::field::Field;
 use crate::failure::{Failure, Result};
-use crate::resource::Kind;
+use crate::resource::{Kind, Resource};
 
-/// Checks a normalised object that has its defaults. `old` is the object that it replaces.
+/// Checks a normalised object of a built-in kind that has its defaults. `old` is the object that it replaces.
 pub fn check(kind: Kind, new: &Value, old: Option<&Value>) -> Result<()> {
-    let causes = RefCell::default();
-    let object = Field::root(new, &causes);
-    metadata::check(kind, &object.at("metadata"));
-    content(kind, &object);
-    if let Some(old) = old {
-        update::check(kind, &object, &Field::root(old, &causes));
-    }
-    let found = causes.take();
-    if found.is_empty() {
-        Ok(())
-    } else {
-        Err(Failure::invalid(kind, new["metadata"]["name"].as_str().unwrap_or_default(), found))
+    Request { resource: kind.preferred(), version: &Value::Null, is_status: false }.check(new, old).map(drop)
+}
+
+/// The properties of a write that select its rules.
+pub(crate) struct Request<'a> {
+    pub resource: &'a Resource,
+    /// The entry in the `spec.versions` of a custom kind's definition.
+    pub version: &'a Value,
+    pub is_status: bool,
+}
+
+impl Request<'_> {
+    /// Checks an object, and returns the warnings about it.
+    pub fn check(&self, new: &Value, old: Option<&Value>) -> Result<Vec<String>> {
+        let (kind, causes, mut warnings) = (self.resource.kind, RefCell::default(), Vec::new());
+        let (object, before) = (Field::root(new, &causes), old.unwrap_or(&Value::Null));
+        if !self.is_status {
+            metadata::check(kind, &object.at("metadata"), &before["metadata"]);
+            content(kind, &object);
+        }
+        if old.is_some() {
+            update::check(kind, &object, &Field::root(before, &causes));
+        }
+        match kind {
+            Kind::Custom(_) => custom::values::check(self.version, &object, old, self.is_status),
+            Kind::CustomResourceDefinition => warnings = custom::definition::check(&object, before),
+            Kind::Event => coordination::event(&object, old.is_none() && !self.resource.is_preferred()),
+            _ => {}
+        }
+        let found = causes.take();
+        if found.is_empty() {
+            Ok(warnings)
+        } else {
+            Err(Failure::invalid(kind, new["metadata"]["name"].as_str().unwrap_or_default(), found))
+        }
     }
 }
 
@@ -54,12 +80,14 @@ fn content(kind: Kind, object: &Field) {
         Kind::Ingress => network::ingress(spec),
         Kind::IngressClass => network::ingress_class(spec),
         Kind::NetworkPolicy => network::policy(spec),
+        Kind::Lease => coordination::lease(spec),
         Kind::ConfigMap => data::config_map(object),
         Kind::Secret => data::secret(object),
         Kind::PersistentVolumeClaim => data::claim(spec),
         Kind::PersistentVolume => data::volume(spec),
         Kind::StorageClass => data::storage_class(object),
         Kind::Role | Kind::ClusterRole => access::role(kind, object),
+        Kind::MutatingWebhookConfiguration | Kind::ValidatingWebhookConfiguration => webhook::check(object),
         Kind::RoleBinding | Kind::ClusterRoleBinding => access::binding(kind, object),
         _ => {}
     }

@@ -19,6 +19,14 @@ pub(super) const SUBDOMAIN: Syntax = Syntax {
     accepts: is_subdomain,
     rule: "must be at most 253 lower-case letters, digits, '-' or '.', and each part must start and end with a letter or digit",
 };
+pub(super) const KIND: Syntax = Syntax {
+    accepts: |text| (SERVICE_NAME.accepts)(&text.to_ascii_lowercase()),
+    rule: "must be at most 63 letters, digits or '-', start with a letter, and end with a letter or digit",
+};
+pub(super) const API_VERSION: Syntax = Syntax {
+    accepts: |text| text.matches('/').count() <= 1 && !text.ends_with('/'),
+    rule: "must be a version with an optional group, such as apps/v1",
+};
 pub(super) const HOST: Syntax = Syntax {
     accepts: |text| is_subdomain(text.strip_prefix("*.").unwrap_or(text)) && !(ADDRESS.accepts)(text),
     rule: "must be a lower-case DNS name, which may start with '*.'",

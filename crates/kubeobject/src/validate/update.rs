@@ -39,6 +39,7 @@ fn immutable(kind: Kind) -> &'static str {
             "spec.selector spec.template spec.completions spec.completionMode spec.podFailurePolicy spec.successPolicy \
              spec.backoffLimitPerIndex spec.managedBy"
         }
+        Kind::CustomResourceDefinition => "spec.scope spec.names.kind spec.group spec.names.plural",
         Kind::Secret => "type",
         Kind::RoleBinding | Kind::ClusterRoleBinding => "roleRef",
         Kind::StorageClass => "provisioner parameters reclaimPolicy volumeBindingMode",

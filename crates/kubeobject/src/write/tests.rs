@@ -4,6 +4,8 @@ use super::*;
 
 fn request(manager: &str, change: Change) -> Write {
     Write {
+        definition: None,
+        is_status: false,
         resource: Kind::Deployment.preferred(),
         namespace: Some("default".into()),
         name: Some("web".into()),

@@ -11,7 +11,11 @@ use compose::{
     limits::Budget,
     yaml::{self, Node},
 };
-use kubeobject::{Kind, Resource, convert, resource::Origin, schema};
+use kubeobject::{
+    Kind, Resource, convert,
+    resource::{Origin, is_built_in_group},
+    schema,
+};
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -141,6 +145,11 @@ fn resource_of(node: &Node) -> Result<&'static Resource> {
         return Err(at
             .error("Roost does not build a Kustomization")
             .hint("pipe the output of kubectl kustomize into this command"));
+    }
+    let group = node.get("apiVersion").and_then(Node::text).and_then(|version| version.split_once('/')).map(|(group, _)| group);
+    if group.is_some_and(|group| !is_built_in_group(group)) || Kind::parse(word).is_some_and(Kind::needs_kubernetes_client) {
+        let error = at.error(format!("a stack cannot hold the kind {}", at.quote(word)));
+        return Err(error.hint("apply custom resources, their definitions and webhook configurations with kubectl or Helm"));
     }
     let storable = || Kind::ALL.iter().filter(|kind| kind.preferred().origin == Origin::Stored);
     let Some(kind) = storable().find(|kind| kind.as_str() == word) else {

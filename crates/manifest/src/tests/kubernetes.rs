@@ -48,6 +48,7 @@ fn every_spelling_gives_the_same_object() {
 fn an_error_names_the_line_and_the_kind_or_field() {
     for (text, expected) in [
         (POD.replace("Pod", "Widget"), "a.yaml:2:1: Roost does not support the kind \"Widget\""),
+        (POD.replace("v1", "example.com/v1"), "a.yaml:2:1: a stack cannot hold the kind \"Pod\""),
         (POD.replace("v1", "v2"), "a.yaml:1:1: Roost does not support the kind Pod in \"v2\""),
         (POD.replace("image", "imgae"), "a.yaml:8:5: Pod \"web\" has the unknown field \"spec.containers[0].imgae\""),
         (POD.replace("'no'", "no"), "a.yaml:9:12: Pod \"web\": spec.containers[0].args[0] must be a string"),

@@ -1,9 +1,9 @@
 //! Pod and container templates.
 
 use super::{
-    Attachment, BundleMount, CheckTiming, ContainerKind, DnsOptions, Foreground, HealthCheck, HostNamespaces, ImageRef,
-    InstanceName, Limits, Logging, NetworkMode, OnChange, Privileges, Probe, Probes, ProjectedFile, PublishedPort, Restart,
-    StackScope, StartDependency, Tuning, Variable, is_default,
+    Attachment, BundleMount, CheckTiming, ContainerKind, CopiedVolume, DnsOptions, Foreground, HealthCheck, HostNamespaces,
+    ImageRef, InstanceName, Limits, Logging, Mount, NetworkMode, OnChange, Privileges, Probe, Probes, ProjectedFile,
+    PublishedPort, Restart, StackScope, StartDependency, Tuning, Variable, is_default,
 };
 use crate::{
     collections::CollectMap as _,
@@ -33,6 +33,9 @@ pub struct PodTemplate {
     /// The instance whose network the pod uses instead of its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub runs_beside: Option<super::HostInstance>,
+    /// The account with which the pod calls the Kubernetes API. Its containers also get the `KUBERNETES_` variables.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service_account: Option<super::service_account::ServiceAccount>,
     /// The grace period between the stop signal and the kill.
     #[serde(default = "default_grace")]
     pub stop_grace: Span,
@@ -120,6 +123,7 @@ impl PodTemplate {
             publish: Vec::new(),
             publish_locally: false,
             runs_beside: None,
+            service_account: None,
             stop_grace: default_grace(),
             drain_timeout: default_drain(),
             healthy_deadline: default_healthy(),
@@ -411,40 +415,4 @@ impl ContainerTemplate {
         let given = self.health.as_ref().or(self.image_health.as_ref());
         given.filter(|check| check.probe != Probe::Off && !self.init_container)
     }
-}
-
-/// A directory or volume inside the container.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Mount {
-    /// Absolute path on the server, or a volume's name: letters, digits and `._-`.
-    pub source: String,
-    /// Absolute path in the container.
-    #[serde(serialize_with = "content::user_text")]
-    pub target: String,
-    /// Whether the mount is read-only.
-    #[serde(default)]
-    pub read_only: bool,
-    /// Creates a missing source path as a directory, as Docker's `-v` does. Otherwise a missing path prevents the container from
-    /// starting.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub create: bool,
-    /// Mount only this path of the volume. It is created as a directory if it is missing.
-    #[serde(default, skip_serializing_if = "is_default", serialize_with = "content::user_text")]
-    pub subpath: Option<String>,
-    /// Does not copy the image's files at the target into a new volume.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub no_copy: bool,
-}
-
-/// An anonymous volume of another container. It is copied at each start and mounted read-only. If the other container is a job's
-/// instance, the data is in a named volume, and the manager replaces this entry with a mount of that volume.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct CopiedVolume {
-    /// The other container: `db`, or `db/2`.
-    pub from: String,
-    /// Absolute path in both containers.
-    pub path: String,
-    /// Whether the volume is read-only if the manager mounts it instead of copying it. A copy is always read-only.
-    #[serde(default)]
-    pub read_only: bool,
 }

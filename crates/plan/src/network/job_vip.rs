@@ -3,7 +3,7 @@
 use api::{
     ClusterState, Error, Result,
     resource::Vservice,
-    spec::{PodTemplate, Vip, VipPort},
+    spec::{PodTemplate, Vip, VipPort, service_account::api_address},
 };
 use ipnet::Ipv4Net;
 use std::{collections::BTreeSet, net::Ipv4Addr};
@@ -37,6 +37,9 @@ pub(crate) fn free_address(state: &ClusterState, asked: Option<Ipv4Addr>) -> Res
         Some(address) if !home.contains(&address) && !overflow.contains(&address) => {
             return Err(Error::usage(format!("virtual address {address} is outside of {home} and {overflow}"))
                 .hint("leave it out, and the next free one is taken"));
+        }
+        Some(address) if address == api_address(home) => {
+            return Err(Error::conflict(format!("virtual address {address} is that of the Kubernetes API")));
         }
         Some(address) if is_on_server(&address) => {
             return Err(Error::conflict(format!("virtual address {address} is in the subnet of a server")));

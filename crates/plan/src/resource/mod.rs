@@ -101,7 +101,7 @@ pub fn builtin(state: &ClusterState, kind: Kind) -> Option<Record> {
 pub fn expand(state: &mut ClusterState) {
     let seen = state.clone();
     (state.owners, state.rendered, state.forwards) = Default::default();
-    insert_expansions(state, &seen, seen.records.all().map(AsRef::as_ref));
+    insert_expansions(state, &seen, seen.records.without_manifests().map(AsRef::as_ref));
 }
 
 /// Like [`expand`], for some resources whose specs have not changed.

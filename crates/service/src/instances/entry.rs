@@ -176,6 +176,11 @@ impl Entry {
         self.open(&format!("connect?port={port}"), &()).await
     }
 
+    /// Opens a TCP connection to a port on the address at which other instances reach this one.
+    pub async fn connect_to_address(&self, port: u16) -> Result<Upgraded> {
+        self.open(&format!("connect?port={port}&own_address=true"), &()).await
+    }
+
     async fn open<B: Serialize + Sync>(&self, action: &str, body: &B) -> Result<Upgraded> {
         let Instance { instances, destination, caller, .. } = &self.instance;
         let (agent, path) = (instances.agent(destination)?, format!("{}{action}", destination.path));

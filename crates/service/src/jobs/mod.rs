@@ -206,6 +206,7 @@ impl Jobs {
                 txn.note(format!("job {name} has {} instances", spec.count));
                 return Ok(());
             }
+            admit::webhooks::check_job_scaling(&state, actor, name)?;
             if admit::job::needs_placement(spec, &fresh) {
                 txn.require_placement(name);
             }

@@ -1,17 +1,16 @@
 //! Decides which namespaces a caller may read, and hides the parts of objects that may contain passwords.
 
 use super::Manifests;
-use admit::access::{
-    Actor, Verb,
-    kubernetes::{in_each_project, read_verb},
-};
+use admit::access::{Actor, Verb, kubernetes};
 use api::{
-    project::{ProjectId, ProjectScope},
+    ClusterState,
+    project::ProjectId,
     reader::HIDDEN,
+    resource::{Record, Spec},
 };
 use cluster::clock;
 use kubeobject::Kind;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// The annotation in which kubectl repeats the object that it has applied.
 pub(super) const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
@@ -24,12 +23,8 @@ impl Manifests {
     /// Returns the projects in the actor's scope in which it may now read a kind, each with its namespace and the actor's rights
     /// there. For Namespaces, these are the visible ones. Other kinds without a namespace have the default project and no name.
     pub fn readable_projects(&self, actor: &Actor, kind: Kind) -> Vec<(ProjectId, String, Actor)> {
-        let (state, now) = (self.cluster.state(), clock::now());
-        let in_scope: Vec<Actor> = match actor.scope {
-            ProjectScope::All => in_each_project(&state, actor, now).collect(),
-            ProjectScope::One(project) => actor.in_project(&state, project, now).into_iter().collect(),
-        };
-        let mut readers = in_scope.into_iter().filter(|there| there.may(read_verb(kind)).is_ok());
+        let state = self.cluster.state();
+        let mut readers = kubernetes::readers(&state, actor, kind, clock::now()).into_iter();
         if !kind.preferred().is_namespaced && kind != Kind::Namespace {
             return readers.next().map(|_| (ProjectId::DEFAULT, String::new(), actor.clone())).into_iter().collect();
         }
@@ -37,6 +32,22 @@ impl Manifests {
             |there: Actor| Some((there.scope.project(), state.projects.name_of(there.scope.project())?.to_owned(), there));
         readers.filter_map(named).collect()
     }
+}
+
+/// Reduces a webhook configuration, or a custom resource without a namespace, to its kind and name. They are stored in the default
+/// project, whose deployers may not read them, so only the Kubernetes API shows their content.
+pub fn without_cluster_content(state: &ClusterState, mut record: Record) -> Record {
+    let is_hidden = |kind: Kind| match kind {
+        Kind::MutatingWebhookConfiguration | Kind::ValidatingWebhookConfiguration => true,
+        _ => kind.is_custom() && !kind.preferred().is_namespaced,
+    };
+    if let Spec::Manifest(manifest) = &mut record.spec
+        && admit::custom::kind_of(state, manifest).is_none_or(is_hidden)
+    {
+        let (version, kind) = (&manifest.document["apiVersion"], &manifest.document["kind"]);
+        manifest.document = json!({"apiVersion": version, "kind": kind, "metadata": {"name": manifest.name()}}).into();
+    }
+    record
 }
 
 /// Whether objects must pass [`redact`] before this actor sees them.

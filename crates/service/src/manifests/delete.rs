@@ -3,11 +3,13 @@
 use super::{
     Deletion, Manifests, affects_ingresses, claims,
     errors::{derived, failure},
+    lifecycle::{self, Propagation},
     objects::stage_pruning,
     obstacle::Obstacle,
     own::own_job,
     safeguards,
     stored::ManifestId,
+    webhooks::Review,
     write::authorise,
 };
 use crate::jobs;
@@ -20,15 +22,16 @@ use api::{
     resource::{self, Manifest},
 };
 use cluster::Transaction;
-use kubemap::{claims::Claim, status};
+use kubemap::{claims::Claim, finalizers, status};
 use kubeobject::{Failure, Kind, Reason};
 use serde_json::Value;
 
 impl Manifests {
-    /// Deletes an object in the actor's project. A pod of a workload is replaced.
-    pub async fn delete(&self, actor: &Actor, deletion: Deletion, dry_run: bool) -> Result<(), Failure> {
+    /// Deletes an object in the actor's project. A pod of a workload is replaced. Returns the stored metadata of an object that
+    /// stays for its finalizers.
+    pub async fn delete(&self, actor: &Actor, deletion: Deletion, dry_run: bool) -> Result<Option<Value>, Failure> {
         if deletion.kind == Kind::Namespace {
-            return Box::pin(self.delete_namespace(actor, deletion, dry_run)).await;
+            return Box::pin(self.delete_namespace(actor, deletion, dry_run)).await.map(|()| None);
         }
         let id = ManifestId::new(actor.scope.project(), deletion.kind, &deletion.name).map_err(failure)?;
         if matches!(id.kind, Kind::PersistentVolumeClaim | Kind::StatefulSet) {
@@ -37,12 +40,16 @@ impl Manifests {
         let deleted = self.transact(actor, dry_run, |txn| {
             let before = txn.state();
             self.stage_deletion(txn, &id, &deletion.options)?;
-            if deletion.is_eviction { safeguards::check_budgets(&before, &id) } else { Ok(()) }
+            if deletion.is_eviction {
+                safeguards::check_budgets(&before, &id)?;
+            }
+            let remaining = id.manifest(&txn.state()).map(|manifest| manifest.document.clone());
+            Ok(remaining.filter(|document| finalizers::is_terminating(document)).map(|document| document["metadata"].clone()))
         });
-        deleted.await.map(drop)
+        deleted.await.map(|(remaining, _)| remaining)
     }
 
-    fn stage_deletion(&self, txn: &mut Transaction, id: &ManifestId, options: &Value) -> Result<(), Failure> {
+    pub(super) fn stage_deletion(&self, txn: &mut Transaction, id: &ManifestId, options: &Value) -> Result<(), Failure> {
         if matches!(id.kind, Kind::PersistentVolumeClaim | Kind::PersistentVolume) {
             authorise(txn.actor(), id.kind).and_then(|()| claims::stage_stored(txn, id)).map_err(failure)?;
         }
@@ -50,38 +57,92 @@ impl Manifests {
         check_uid(&state, id, options)?;
         id.check_version(txn, options["preconditions"]["resourceVersion"].as_str())?;
         safeguards::check_grace(&state, id, options)?;
-        let Some(manifest) = id.manifest(&state) else {
+        let propagation = Propagation::requested(options)?;
+        if id.stored(&state).is_none() {
             return if id.kind == Kind::Pod { stage_pod(txn, id) } else { stage_run(txn, id) };
-        };
-        authorise(txn.actor(), id.kind).map_err(failure)?;
-        safeguards::check_finalizers(id, &manifest.document)?;
-        let orphans = options["propagationPolicy"] == "Orphan" || options["orphanDependents"] == true;
-        if let Some(job) = own_job(&state, id).filter(|_| orphans && id.kind != Kind::Pod) {
-            stage_orphan(txn, &job).map_err(failure)?;
         }
-        let staged = match id.kind {
-            Kind::PersistentVolumeClaim => check_claim(txn, id).and_then(|()| self.stage_termination(txn, id)),
-            Kind::PersistentVolume => self.stage_termination(txn, id),
-            Kind::StatefulSet => claims::stage_retention(txn, id, orphans).and_then(|()| self.stage_remove(txn, &id.record)),
-            _ => self.stage_remove(txn, &id.record),
-        };
-        staged.map_err(failure)
+        authorise(txn.actor(), id.kind).map_err(failure)?;
+        let review = Review::new(txn, id, None);
+        self.stage_request(txn, id, propagation).map_err(failure)?;
+        self.review_deletion(txn, review, options)
     }
 
-    /// Stages the deletion of the manifest with this stored name, and of its objects. A claim's volume keeps the deleted manifest as
-    /// its owner, by which a [`super::Task`] finds it once no pod uses it.
+    /// Stages an authorised deletion of a stored object. It is only marked if it has to wait for finalizers.
+    pub(super) fn stage_request(&self, txn: &mut Transaction, id: &ManifestId, propagation: Option<Propagation>) -> Result<()> {
+        let state = txn.state();
+        let Some(manifest) = id.manifest(&state) else { return Ok(()) };
+        let propagation = propagation.unwrap_or_else(|| Propagation::of(&manifest.document));
+        let orphans = propagation == Propagation::Orphan;
+        let stays = lifecycle::stage_mark(txn, id, propagation)?;
+        if id.kind == Kind::StatefulSet && (orphans || !stays) {
+            claims::stage_retention(txn, id, orphans)?;
+        }
+        if let Some(job) = own_job(&state, id).filter(|_| orphans && id.kind != Kind::Pod) {
+            stage_orphan(txn, &job)?;
+        }
+        match id.kind {
+            Kind::PersistentVolumeClaim => check_claim(txn, id).and_then(|()| self.stage_termination(txn, id)),
+            Kind::PersistentVolume => self.stage_termination(txn, id),
+            _ if !stays => self.stage_erase(txn, id),
+            _ => {
+                txn.note(format!("delete {} once its finalizers are done", id.object()));
+                // Another caller completes the deletion, so this one's rights are checked now.
+                if txn.actor().is_admin() { Ok(()) } else { txn.rehearse(txn.state(), |trial| self.stage_erase(trial, id)) }
+            }
+        }
+    }
+
+    /// Completes the deletion of an object that has lost its last finalizer. Does nothing for any other object.
+    pub(super) fn stage_finalized(&self, txn: &mut Transaction, id: &ManifestId) -> Result<()> {
+        let state = txn.state();
+        let is_done = |own: &Manifest| finalizers::is_terminating(&own.document) && !finalizers::is_held(&own.document);
+        match id.kind {
+            _ if !id.manifest(&state).is_some_and(is_done) => Ok(()),
+            // These also wait for their users or their objects, and are removed in the background.
+            Kind::PersistentVolumeClaim | Kind::PersistentVolume | Kind::CustomResourceDefinition => Ok(()),
+            _ => Self::stage_stop(txn, id).and_then(|()| self.stage_erase(txn, id)),
+        }
+    }
+
+    /// Deletes the job of a terminating workload, if it still has one.
+    pub(super) fn stage_stop(txn: &mut Transaction, id: &ManifestId) -> Result<()> {
+        let Some(job) = own_job(&txn.state(), id) else { return Ok(()) };
+        if id.kind == Kind::StatefulSet {
+            claims::stage_retention(txn, id, false)?;
+        }
+        txn.edit_metadata(&ObjectRef::new(ObjectKind::Job, &job), |metadata| metadata.owner = None)?;
+        stage_autoscaler_wait(txn, &job).and_then(|()| jobs::stage_delete(txn, &job))
+    }
+
+    /// Stages the deletion of the manifest with this stored name, for a stack, a task or one of Roost's own routes.
     pub fn stage_remove(&self, txn: &mut Transaction, name: &Name) -> Result<()> {
         let state = txn.state();
         let id = ManifestId::of_record(&state, name).ok_or_else(|| no_resource(&state, resource::Kind::Manifest, name))?;
         authorise(txn.actor(), id.kind)?;
+        if !id.is_held(&state) && id.kind != Kind::CustomResourceDefinition {
+            return self.stage_erase(txn, &id);
+        }
+        self.stage_request(txn, &id, None)?;
+        if let Some(finalizer) = id.manifest(&txn.state()).and_then(|own| finalizers::pending(&own.document).next()) {
+            txn.warn(format!("it stays until its controller removes the finalizer {finalizer}; kubectl edit can do that too"));
+        }
+        Ok(())
+    }
+
+    /// Removes a manifest and its objects. A claim's volume keeps the deleted manifest as its owner, by which a [`super::Task`] finds
+    /// it once no pod uses it.
+    pub(super) fn stage_erase(&self, txn: &mut Transaction, id: &ManifestId) -> Result<()> {
+        let state = txn.state();
         if id.kind == Kind::PersistentVolumeClaim {
-            check_claim(txn, &id).and_then(|()| Self::stage_release(txn, &id))?;
+            check_claim(txn, id).and_then(|()| Self::stage_release(txn, id))?;
         }
         txn.note(format!("delete {}", id.object()));
-        txn.event(id.object(), EventReason::Deleted, "deleted");
-        stage_pruning(txn, &id, &[])?;
+        if !id.is_passive() {
+            txn.event(id.object(), EventReason::Deleted, "deleted");
+        }
+        stage_pruning(txn, id, &[])?;
         txn.delete(id.key())?;
-        if let Some(job) = own_job(&state, &id) {
+        if let Some(job) = own_job(&state, id) {
             stage_autoscaler_wait(txn, &job)?;
             jobs::stage_delete(txn, &job)?;
         }

@@ -21,7 +21,7 @@ pub(super) fn listed(state: &ClusterState, name: &Name, service: &Vservice) -> V
     if service.selector.is_some() || service.alias.is_some() {
         return Vec::new();
     }
-    let records = state.records.in_scope(resource::Kind::Manifest, ProjectScope::One(name.project()));
+    let records = Manifest::built_in(state, name.project());
     let own = records.filter_map(|record| {
         let manifest = Manifest::of(record)?;
         let input =

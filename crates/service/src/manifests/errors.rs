@@ -46,6 +46,7 @@ pub(super) fn derived(kind: Kind, name: &str) -> Failure {
         Kind::PersistentVolumeClaim => {
             "follows a claim template of a StatefulSet, and can only be deleted, or enlarged if it has a size limit"
         }
+        Kind::ClusterRole => "is built in: add rules to admin, edit or view with a ClusterRole that they aggregate",
         Kind::PersistentVolume => "belongs to a claim: change or delete the claim instead",
         _ if kind.pod_template().is_some() => "is one of Roost's own jobs: change or delete it with Roost's commands",
         _ => "is derived from the cluster, and cannot be changed or deleted",

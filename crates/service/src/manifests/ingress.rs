@@ -3,7 +3,7 @@
 //! Any change in the namespace, and the manager itself, can add a site. The right to a host name therefore depends on who wrote
 //! the Ingress, and never on the actor of the transaction.
 
-use super::Manifests;
+use super::{Manifests, own::projects};
 use crate::{
     records,
     sites::staging::{HTTPS, plain_tls, self_signed},
@@ -18,11 +18,10 @@ use api::{
     object::{ObjectRef, site},
     primitives::bundle,
     project::ProjectId,
-    resource::{Kind, Site, Spec, Tls, Webserver},
+    resource::{Kind, Manifest, Site, Spec, Tls, Webserver},
 };
 use cluster::{Cluster, Transaction, clock};
 use kubemap::compile::ingress::{self, Sites, WantedSite};
-use std::collections::BTreeSet;
 use wire::certificates::site::{self as certificate, CertificateFile};
 
 impl Manifests {
@@ -57,20 +56,34 @@ impl Manifests {
         Ok(update.warnings)
     }
 
-    /// Brings all Ingresses' sites up to date, after a change of web servers or of projects' host names.
+    /// Brings all Ingresses' sites up to date, after a change of web servers, of IngressClasses or of projects' host names.
     pub async fn serve_ingresses(&self) -> Result<()> {
         let (state, actor) = (self.cluster.state(), admit::Actor::system("ingresses"));
-        let projects: BTreeSet<_> = (state.records.of_kind(Kind::Manifest))
-            .filter(|record| record.name.local().starts_with("ingress-"))
-            .map(|record| record.name.project())
-            .collect();
+        let projects = Vec::from_iter(projects(&state).filter(|id| Manifest::all(&state, *id, "Ingress").next().is_some()));
         let mut result = Ok(());
         for project in projects {
-            let done = self.cluster.transact(&actor, false, |txn| self.stage_ingresses(txn, project).map(drop)).await;
+            let done = self
+                .cluster
+                .transact(&actor, false, |txn| {
+                    stage_handover(txn, project).and_then(|()| self.stage_ingresses(txn, project).map(drop))
+                })
+                .await;
             result = result.and(done.map(drop));
         }
         result
     }
+}
+
+/// Records which Ingresses a new IngressClass has taken, so that they do not return to Roost when it is deleted.
+fn stage_handover(txn: &mut Transaction, project: ProjectId) -> Result<()> {
+    let state = txn.state();
+    for (record, ingress) in Manifest::all(&state, project, "Ingress") {
+        if ingress.foreign_class == Some(false) && kubemap::ingress_class::is_foreign(&state, ingress) {
+            let taken = Manifest { foreign_class: Some(true), ..ingress.clone() };
+            txn.put(&records::next_version(Some(record), &record.name, taken.into(), None)?)?;
+        }
+    }
+    Ok(())
 }
 
 fn is_own(site: &Site, webserver: &Name, project: ProjectId) -> bool {

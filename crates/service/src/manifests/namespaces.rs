@@ -4,17 +4,27 @@ use super::{
     Deletion, Manifests, Outcome,
     access::LAST_APPLIED,
     cluster_objects::{check_version, metadata_changes, reference, requested, shown},
-    failure, safeguards,
+    failure,
 };
 use crate::{objects::edit::stage_patch, projects};
 use admit::{Actor, Verb};
-use api::{Name, object::MetadataPatch, project};
+use api::{
+    ClusterState, Name,
+    object::MetadataPatch,
+    project::{self, Project, ProjectId},
+};
 use cluster::Transaction;
-use kubemap::pod_security::{ENFORCE_LABEL, Level};
+use kubemap::{
+    finalizers,
+    pod_security::{ENFORCE_LABEL, Level},
+};
 use kubeobject::{
     Failure, Kind, Reason, Result,
     write::{Change, Write, Written},
 };
+
+/// The annotation of a project whose deletion begins when its objects have no finalizers left.
+const FINALIZING: &str = "roost/finalizing";
 
 impl Manifests {
     pub(super) async fn write_namespace(&self, actor: &Actor, write: Write, dry_run: bool) -> Result<Outcome> {
@@ -42,7 +52,10 @@ fn stage_namespace(txn: &mut Transaction, write: &Write) -> Result<Outcome> {
     }
     let current = shown(txn, Kind::Namespace, name).ok();
     let created = current.is_none();
-    let Written { document, warnings } = requested(txn, write, name, current)?;
+    let Written { document, mut warnings } = requested(txn, write, name, current)?;
+    if !document["metadata"]["ownerReferences"][0].is_null() {
+        warnings.push("metadata.ownerReferences: has no effect. A namespace is never deleted with an owner.".to_owned());
+    }
     projects::stage_record(txn, &Name::parse("project", name).map_err(failure)?).map_err(failure)?;
     let changes = metadata_changes(&shown(txn, Kind::Namespace, name)?, &document);
     if changes.labels.get(ENFORCE_LABEL).and_then(Option::as_deref).is_some_and(|level| Level::parse(level).is_none()) {
@@ -84,8 +97,30 @@ fn stage_deletion(txn: &mut Transaction, deletion: &Deletion) -> Result<()> {
     check_version(txn, Kind::Namespace, name, &conditions["resourceVersion"])?;
     let state = txn.state();
     if let Some(project) = state.projects.id_of(name) {
-        safeguards::check_all_finalizers(&state, project)?;
         super::claims::check_nothing_retained(&state, project).map_err(|error| forbidden(name, &error.message))?;
+        if let Some(stored) = state.projects.get(project).filter(|_| finalizers::first_in(&state, project).is_some()) {
+            txn.put(&Project { deleting: true, ..Project::clone(stored) }).map_err(failure)?;
+            let object = reference(Kind::Namespace, name);
+            return txn
+                .edit_metadata(&object, |own| drop(own.annotations.insert(FINALIZING.into(), "true".into())))
+                .map_err(failure);
+        }
     }
     projects::stage_forced_deletion(txn, &Name::parse("project", name).map_err(failure)?).map_err(failure)
+}
+
+/// Returns the name of a deleted namespace that has waited for finalizers, once they are gone.
+pub(super) fn finalized(state: &ClusterState, project: ProjectId) -> Option<&Name> {
+    let name = &state.projects.get(project).filter(|project| project.deleting)?.name;
+    let waits = state.metadata.get(&reference(Kind::Namespace, name.as_str()).path())?.annotations.contains_key(FINALIZING);
+    (waits && finalizers::first_in(state, project).is_none()).then_some(name)
+}
+
+/// Starts to delete the project of a [`finalized`] namespace.
+pub(super) fn stage_finalized(txn: &mut Transaction, project: ProjectId) -> api::Result<()> {
+    let state = txn.state();
+    let Some(name) = finalized(&state, project) else { return Ok(()) };
+    super::claims::check_nothing_retained(&state, project)?;
+    txn.edit_metadata(&reference(Kind::Namespace, name.as_str()), |own| drop(own.annotations.remove(FINALIZING)))?;
+    projects::stage_forced_deletion(txn, name)
 }

@@ -1,6 +1,7 @@
 //! Compiles a manifest, and stages the objects that it owns through Roost's own admission.
 
 use super::{
+    accounts,
     claims::{Unbound, prepare_claim, stage_condemned, stage_job, stage_jobs, substitute_volumes},
     endpoints,
     errors::failure,
@@ -44,7 +45,11 @@ pub(super) struct Objects {
 
 impl Objects {
     pub fn compile(state: &ClusterState, id: &ManifestId, document: &Value) -> Result<Self, Failure> {
+        if id.kind == Kind::Ingress && kubemap::ingress_class::decide(state, document, id.manifest(state)) == Some(true) {
+            return Ok(Self { id: id.clone(), compiled: Compiled::default(), pod: Value::Null, unbound: None });
+        }
         let namespace = document["metadata"]["namespace"].as_str().unwrap_or_default();
+        accounts::check_new(state, id, document)?;
         let mut compiled = compile::compile(&Input { kind: id.kind, name: &id.name, namespace, document })?;
         qualify(&mut compiled, NameAction::Qualify(id.project())).map_err(failure)?;
         substitute_volumes(id.snapshot(state), &mut compiled);
@@ -175,6 +180,7 @@ fn keep_instances(state: &ClusterState, kind: Kind, job: &mut CompiledJob) {
     }
     template.healthy_deadline = running.healthy_deadline;
     // An earlier release compiled the same pod template without these settings.
+    accounts::keep_absent(template, running);
     template.publish_locally = running.publish_locally;
     template.independent_containers = running.independent_containers;
     (template.restart_in_place, template.restart_pause) = (running.restart_in_place, running.restart_pause);

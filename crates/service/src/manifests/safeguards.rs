@@ -2,11 +2,7 @@
 
 use super::{cluster_objects::reference, stored::ManifestId};
 use admit::{Actor, access::Protected};
-use api::{
-    ClusterState,
-    project::{ProjectId, ProjectScope},
-    resource::{self, Manifest},
-};
+use api::{ClusterState, project::ProjectId};
 use kubemap::{
     claims::TemplateSlot,
     pod_security::{ENFORCE_LABEL, Level},
@@ -15,21 +11,8 @@ use kubemap::{
 use kubeobject::{Failure, Kind, Reason, Result};
 use serde_json::Value;
 
-/// The finalizers of Kubernetes' own controllers, whose work Roost does or does not need.
-const BUILT_IN_FINALIZERS: [&str; 4] = [
-    "foregroundDeletion",
-    "kubernetes.io/pvc-protection",
-    "kubernetes.io/pv-protection",
-    "service.kubernetes.io/load-balancer-cleanup",
-];
-
 fn refuse(id: &ManifestId, why: &str) -> Failure {
     Failure::about(Reason::Refused, id.kind, &id.name, &format!("is forbidden: {why}"))
-}
-
-fn manifests(state: &ClusterState, project: ProjectId) -> impl Iterator<Item = (ManifestId, &Value)> {
-    let records = state.records.in_scope(resource::Kind::Manifest, ProjectScope::One(project));
-    records.filter_map(|record| Some((ManifestId::of_record(state, &record.name)?, &*Manifest::of(record)?.document)))
 }
 
 /// Checks a document that replaces `current`. What is stored already stays valid.
@@ -77,15 +60,6 @@ pub(super) fn check_volume(state: &ClusterState, actor: &Actor, name: &str) -> a
     if actor.is_admin() { Ok(()) } else { Protected::from_actor(state, actor, ProjectId::of(name)).check_volume(name) }
 }
 
-/// Refuses to delete an object while it has a finalizer. No controller would remove that, so the deletion cannot wait for it.
-pub(super) fn check_finalizers(id: &ManifestId, document: &Value) -> Result<()> {
-    let all = document["metadata"]["finalizers"].as_array().into_iter().flatten().filter_map(Value::as_str);
-    match all.into_iter().find(|name| !BUILT_IN_FINALIZERS.contains(name)) {
-        Some(name) => Err(refuse(id, &format!("it has the finalizer {name}; remove that first"))),
-        None => Ok(()),
-    }
-}
-
 /// Refuses to delete a pod with a longer grace period than its own, after which its agent would kill it.
 pub(super) fn check_grace(state: &ClusterState, id: &ManifestId, options: &Value) -> Result<()> {
     let Some(asked) = options["gracePeriodSeconds"].as_u64().filter(|_| id.kind == Kind::Pod) else { return Ok(()) };
@@ -93,11 +67,6 @@ pub(super) fn check_grace(state: &ClusterState, id: &ManifestId, options: &Value
         Some(own) => Err(refuse(id, &format!("the grace period cannot exceed the pod's own of {own} seconds; leave it out"))),
         None => Ok(()),
     }
-}
-
-/// Like [`check_finalizers`], for every object of a namespace.
-pub(super) fn check_all_finalizers(state: &ClusterState, project: ProjectId) -> Result<()> {
-    manifests(state, project).try_for_each(|(id, document)| check_finalizers(&id, document))
 }
 
 /// Refuses an eviction that a PodDisruptionBudget does not allow now. `kubectl drain` repeats it after this status.

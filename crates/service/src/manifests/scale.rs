@@ -6,7 +6,9 @@ use super::{
     objects::Objects,
     obstacle::Obstacle,
     own::own_write,
+    staging::Admitted,
     stored::ManifestId,
+    webhooks::Review,
     write::rfc3339,
 };
 use admit::{Actor, Verb};
@@ -19,7 +21,7 @@ impl Manifests {
     /// Sets the number of pods of a workload, or of one of Roost's own jobs. Pods that do not fit wait.
     pub async fn scale(&self, actor: &Actor, scaling: Scaling, dry_run: bool) -> Result<(), Failure> {
         actor.may(Verb::Operate).map_err(failure)?;
-        if !scaling.kind.is_scalable() {
+        if !scaling.kind.is_scalable() && !scaling.kind.is_custom() {
             return Err(Failure::bad_request(format!("a {} cannot be scaled", scaling.kind.as_str())));
         }
         api::spec::validate::count(i64::from(scaling.replicas)).map_err(failure)?;
@@ -38,14 +40,25 @@ impl Manifests {
             return job.and_then(|job| stage_count(txn, &job, scaling.replicas)).map_err(failure);
         };
         id.check_version(txn, scaling.version.as_deref())?;
-        let patch = Change::Patch(PatchType::Merge, json!({"spec": {"replicas": scaling.replicas}}));
+        let path = scaling.replicas_path.as_deref().unwrap_or(".spec.replicas").trim_start_matches('.');
+        let before = path.split('.').fold(&current, |value, key| &value[key]).as_u64().unwrap_or(0);
+        let replicas = Review::new(txn, id, Some(&current)).scale(txn, before, scaling.replicas)?;
+        let patch = Change::Patch(PatchType::Merge, path.rsplit('.').fold(json!(replicas), |inner, key| json!({key: inner})));
+        if id.kind.is_custom() {
+            let document = id.written(&state, own_write(id.kind.preferred(), id, patch), Some(&current))?.document;
+            let admitted = Admitted::new(&state, id, document, Some(&current))?;
+            return self.stage_admitted(txn, admitted, None).map(drop).map_err(failure);
+        }
         let document = own_write(id.kind.preferred(), id, patch).apply(Some(&current), &rfc3339(txn.now()))?.document;
         if document == current {
             return Ok(());
         }
+        if kubemap::finalizers::is_terminating(&current) {
+            return Err(Failure::about(kubeobject::Reason::Refused, id.kind, &id.name, "has been deleted, and cannot be scaled"));
+        }
         let objects = Objects::compile(&state, id, &document)?;
         let manifest = self.stored_form(document, id.manifest(&state));
-        manifest.and_then(|manifest| stage_scaled(txn, manifest, &objects, scaling.replicas)).map_err(failure)
+        manifest.and_then(|manifest| stage_scaled(txn, manifest, &objects, replicas)).map_err(failure)
     }
 }
 

@@ -3,6 +3,7 @@
 use super::{
     Manifests, affects_ingresses, claims,
     errors::failure,
+    lifecycle,
     objects::{Objects, stage_pruning},
     obstacle::Obstacle,
     revisions, safeguards,
@@ -12,7 +13,7 @@ use crate::jobs::{self, DefineMode};
 use admit::Actor;
 use api::{ClusterState, Error, Result, cluster::event::EventReason, resource::Manifest, volume::Volume};
 use cluster::Transaction;
-use kubemap::claims::default_class;
+use kubemap::{claims::default_class, finalizers::is_terminating};
 use kubeobject::{Failure, Kind};
 use serde_json::Value;
 use tokio::sync::MutexGuard;
@@ -43,6 +44,7 @@ impl<'a> Admitted<'a> {
             let class = class.map_or(Value::Null, Value::from);
             set(&mut document, &["spec", "storageClassName"], class);
         }
+        lifecycle::apply_default_class(state, id, &mut document);
         let mut objects = Objects::compile(state, id, &document)?;
         objects.check_owners(state).and_then(|()| objects.allocate(state, &mut document)).map_err(failure)?;
         Ok(Self { document, objects, current })
@@ -67,6 +69,10 @@ impl Manifests {
         if id.kind == Kind::PersistentVolumeClaim && current.is_none() {
             safeguards::check_slot(&state, txn.actor(), id)?;
         }
+        if current.is_none() {
+            txn.actor().may_create(&state)?;
+        }
+        super::grants::remove_mark(id, &mut document);
         let (before, revisions) = (id.manifest(&state), revisions::advance(&state, id, &mut document, txn.now()));
         let mut manifest = match before.filter(|_| current == Some(&document)) {
             Some(unchanged) => unchanged.clone(),
@@ -74,11 +80,17 @@ impl Manifests {
         };
         let is_written = stack.is_none_or(|how| !how.restores) || before != Some(&manifest);
         manifest.by_administrator |= is_written && id.kind == Kind::Ingress && txn.actor().is_admin();
+        let ineffective = super::grants::admit(txn, id, &mut manifest, stack.is_some_and(|how| how.restores))?;
+        let mut warnings = lifecycle::prepare(txn, id, &mut manifest, stack.is_some())?;
+        if let Some(current) = current.filter(|current| objects.compiled.job.is_some() && is_terminating(current)) {
+            return lifecycle::stage_terminating_workload(txn, id, manifest, current).map(|()| warnings);
+        }
         let obstacle = objects.obstacle(&state, stack.is_some());
         manifest.waiting = obstacle.as_ref().map(|obstacle| objects.wait(txn, obstacle, manifest.waiting.take()));
-        let (is_changed, mut warnings) = (id.stage(txn, manifest)?, Vec::new());
+        let is_changed = id.stage(txn, manifest)?;
+        warnings.extend(ineffective);
         let (verb, reason) = if before.is_some() { ("change", EventReason::Changed) } else { ("create", EventReason::Created) };
-        if is_changed {
+        if is_changed && !id.is_passive() {
             txn.event(id.object(), reason, format!("{verb}d"));
         }
         if stack.is_some() {

@@ -35,20 +35,23 @@ pub(super) struct ManifestId {
 
 impl ManifestId {
     pub fn new(project: ProjectId, kind: Kind, name: &str) -> Result<Self> {
-        Ok(Self { kind, name: name.to_owned(), record: Manifest::record_name(kind.as_str(), name)?.stored(project)? })
+        Ok(Self { kind, name: name.to_owned(), record: Manifest::record_name(kind.record_key(), name)?.stored(project)? })
     }
 
     /// Identifies the object in the record with this stored name.
     pub fn of_record(state: &ClusterState, record: &Name) -> Option<Self> {
         let manifest = Manifest::of(state.records.get(resource::Kind::Manifest, record)?)?;
-        Some(Self { kind: Kind::parse(manifest.kind())?, name: manifest.name().to_owned(), record: record.clone() })
+        Some(Self { kind: admit::custom::kind_of(state, manifest)?, name: manifest.name().to_owned(), record: record.clone() })
     }
 
     /// Identifies the object in a document that is to be stored under the name `record`. Also returns the document's version.
     pub fn of_document(record: &Name, document: &Value) -> Result<(Self, &'static Resource)> {
         let text = |pointer: &str| document.pointer(pointer).and_then(Value::as_str).unwrap_or_default();
         let resource = Resource::find(text("/apiVersion"), text("/kind"));
-        let resource = resource.ok_or_else(|| Error::usage("the document needs an apiVersion and a kind that Roost serves"))?;
+        let resource = resource.filter(|resource| !resource.kind.needs_kubernetes_client()).ok_or_else(|| {
+            Error::usage("the document needs an apiVersion and a kind that Roost serves")
+                .hint("write custom resources, their definitions, webhook configurations and Events with kubectl or Helm")
+        })?;
         let id = Self::new(record.project(), resource.kind, text("/metadata/name"))?;
         if id.name.is_empty() {
             Err(Error::usage("the document needs metadata.name"))
@@ -64,6 +67,11 @@ impl ManifestId {
     /// Returns the spec of the pods in this object's document, or null.
     pub fn pod<'a>(&self, document: &'a Value) -> &'a Value {
         self.kind.pod_template().and_then(|pointer| document.pointer(pointer)).map_or(&Value::Null, |template| &template["spec"])
+    }
+
+    /// Like [`Manifest::is_passive`]. Roost records no events for the writes of such an object.
+    pub const fn is_passive(&self) -> bool {
+        matches!(self.kind, Kind::Custom(_) | Kind::Lease | Kind::Event)
     }
 
     pub fn project(&self) -> ProjectId {
@@ -91,6 +99,11 @@ impl ManifestId {
         Manifest::of(self.stored(state)?)
     }
 
+    /// Whether the stored object has a finalizer that its deletion must wait for.
+    pub fn is_held(&self, state: &ClusterState) -> bool {
+        self.manifest(state).is_some_and(|manifest| kubemap::finalizers::is_held(&manifest.document))
+    }
+
     pub fn snapshot<'a>(&self, state: &'a ClusterState) -> Snapshot<'a> {
         let namespace = state.projects.name_of(self.project()).unwrap_or(project::DEFAULT);
         Snapshot { state, project: self.project(), namespace, now: clock::now() }
@@ -98,6 +111,9 @@ impl ManifestId {
 
     /// Returns the object as clients see it, whether it is stored or derived.
     pub fn rendered(&self, state: &ClusterState) -> Option<Value> {
+        if self.kind.is_custom() {
+            return Some(status::current(self.snapshot(state), self.stored(state)?));
+        }
         status::list(self.snapshot(state), self.kind).into_iter().find(|item| item.name == self.name).map(|item| (item.render)())
     }
 
@@ -113,7 +129,8 @@ impl ManifestId {
     }
 
     /// Stages the record, unless it has this content. Returns whether it was staged.
-    pub fn stage(&self, txn: &mut Transaction, manifest: Manifest) -> Result<bool> {
+    pub fn stage(&self, txn: &mut Transaction, mut manifest: Manifest) -> Result<bool> {
+        manifest.definition = self.kind.is_custom().then(|| self.kind.record_key().to_owned());
         let state = txn.state();
         if self.manifest(&state) == Some(&manifest) {
             return Ok(false);
@@ -188,7 +205,7 @@ impl Manifests {
         Ok(Some(document))
     }
 
-    /// Returns the stored form of a document, with the revisions and the wait of `before`.
+    /// Returns the stored form of a document, with what the manager has recorded in `before`.
     pub(super) fn stored_form(&self, mut document: Value, before: Option<&Manifest>) -> Result<Manifest> {
         for key in ["uid", "creationTimestamp", "resourceVersion"] {
             take(&mut document, "/metadata", key);
@@ -201,7 +218,6 @@ impl Manifests {
             let sealed = keyring::current_key(&self.cluster)?.seal(STANDARD.encode(part.to_string()).as_bytes());
             confidential = Some(Secret { value: None, sealed: Some(sealed.into()) });
         }
-        let (revisions, waiting) = before.map(|before| (before.revisions.clone(), before.waiting.clone())).unwrap_or_default();
-        Ok(Manifest { document: Arc::new(document), confidential, revisions, waiting, by_administrator: false })
+        Ok(Manifest { document: Arc::new(document), confidential, ..before.cloned().unwrap_or_default() })
     }
 }

@@ -6,7 +6,7 @@ use super::{
     errors::{api_error, failure},
     objects::Objects,
     obstacle::{Obstacle, is_revoked},
-    own::own_job,
+    own::{own_job, projects},
     stored::ManifestId,
 };
 use crate::volumes::Selector;
@@ -17,9 +17,11 @@ use admit::{
 use api::{
     ClusterState, Error, Name, Result, Span, Timestamp,
     cluster::event::EventReason,
+    object::ObjectRef,
+    primitives::diff::changed_keys,
     project::ProjectId,
     resource::{
-        self, Manifest, Record, Records,
+        Manifest, Record, Records,
         manifest::{ManifestWait, ManifestWaitCause},
     },
     volume::Volume,
@@ -86,12 +88,15 @@ impl Agenda {
     }
 
     fn due_claims(&mut self, state: &ClusterState) -> Vec<ProjectId> {
-        let is_same = |seen: &ClusterState| seen.records.is_same(&state.records) && seen.metadata.ptr_eq(&state.metadata);
+        let is_same = |seen: &ClusterState| {
+            seen.records.is_same(&state.records)
+                && changed_keys(&seen.metadata, &state.metadata).all(|path| is_passive(seen, path) || is_passive(state, path))
+        };
         if !self.examined.as_ref().is_some_and(is_same) {
-            let manifests = state.records.of_kind(resource::Kind::Manifest);
-            self.unsettled = manifests.filter(|record| may_have_claims(record)).map(|record| record.name.project()).collect();
-            self.examined = Some(state.clone());
+            self.unsettled =
+                built_in(state).filter(|record| may_have_claims(record)).map(|record| record.name.project()).collect();
         }
+        self.examined = Some(state.clone());
         let progress = Vec::from_iter(self.unsettled.iter().map(|project| (*project, Progress::of(state, *project))));
         self.unsettled = progress.iter().filter(|(_, own)| *own != Progress::Settled).map(|(project, _)| *project).collect();
         progress.into_iter().filter(|(_, own)| *own == Progress::Due).map(|(project, _)| project).collect()
@@ -100,7 +105,7 @@ impl Agenda {
     fn refresh(&mut self, state: &ClusterState) {
         let mut known = std::mem::take(&mut self.waiting);
         self.expiring.clear();
-        for record in state.records.of_kind(resource::Kind::Manifest) {
+        for record in built_in(state) {
             let Some(manifest) = Manifest::of(record) else { continue };
             if manifest.waiting.is_some() {
                 let same = known.remove(&record.name).filter(|(old, _)| Arc::ptr_eq(old, record));
@@ -115,6 +120,15 @@ impl Agenda {
     }
 }
 
+fn built_in(state: &ClusterState) -> impl Iterator<Item = &Arc<Record>> {
+    projects(state).flat_map(|project| Manifest::built_in(state, project))
+}
+
+/// Whether the path of an object names a [passive](Manifest::is_passive) manifest.
+fn is_passive(state: &ClusterState, path: &str) -> bool {
+    ObjectRef::of_path(path).and_then(|object| super::declared::find(state, &object)).is_some_and(Manifest::is_passive)
+}
+
 fn may_have_claims(record: &Record) -> bool {
     ["persistentvolume", "statefulset-"].iter().any(|kind| record.name.local().starts_with(kind))
 }
@@ -126,6 +140,9 @@ fn ttl(manifest: &Manifest) -> Option<Span> {
 /// Returns when the manifest of a finished Job or of an ephemeral container is to be deleted.
 fn expiry(state: &ClusterState, name: &Name) -> Option<Timestamp> {
     let id = ManifestId::of_record(state, name)?;
+    if kubemap::finalizers::is_terminating(&id.manifest(state)?.document) {
+        return None;
+    }
     if super::ephemeral::has_lost_pod(state, &id, id.manifest(state)?) {
         return Some(Timestamp(0));
     }

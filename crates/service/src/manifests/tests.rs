@@ -32,7 +32,7 @@ async fn apply(all: &Services, kind: Kind, body: Value) -> Result<Outcome, Failu
 }
 
 async fn delete(all: &Services, kind: Kind, options: Value) -> Result<(), Failure> {
-    all.manifests.delete(&ROOT, Deletion { kind, name: "shop".to_owned(), options, is_eviction: false }, false).await
+    all.manifests.delete(&ROOT, Deletion { kind, name: "shop".to_owned(), options, is_eviction: false }, false).await.map(drop)
 }
 
 fn stored(all: &Services, kind: Kind) -> Manifest {
@@ -88,7 +88,7 @@ async fn a_workload_waits_for_its_image_and_can_be_scaled_meanwhile() {
     apply(&all, Kind::Deployment, deployment("late:1", "a")).await.unwrap();
     assert_eq!(stored(&all, Kind::Deployment).waiting.unwrap().cause, ManifestWaitCause::PullFailed);
     assert!(due(&all).is_empty());
-    let scaling = Scaling { kind: Kind::Deployment, name: "shop".to_owned(), replicas: 4, version: None };
+    let scaling = Scaling { kind: Kind::Deployment, name: "shop".to_owned(), replicas: 4, replicas_path: None, version: None };
     all.manifests.scale(&ROOT, scaling, false).await.unwrap();
     import(&all, "late:1", "sha256:11").await;
     settle(&all).await;
@@ -162,6 +162,27 @@ async fn the_route_of_resources_seals_a_secret_and_ignores_a_given_wait() {
 #[test]
 fn failures_have_local_names() {
     assert_eq!(failure(Error::conflict("job 0p3fa91c--web exists").hint("wait")).message, "job web exists; wait");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_binding_of_an_earlier_release_grants_nothing_until_it_is_written_again() {
+    let (all, kind) = (Services::sample().await, Kind::RoleBinding);
+    let everyone = json!({"kind": "Group", "name": "system:serviceaccounts"});
+    let binding = json!({"roleRef": {"kind": "ClusterRole", "name": "view"}, "subjects": [everyone]});
+    apply(&all, kind, binding).await.unwrap();
+    let earlier = Manifest { grants: false, ..stored(&all, kind) };
+    all.cluster.transact(&ROOT, false, |txn| id(kind).stage(txn, earlier.clone()).map(drop)).await.unwrap();
+    let pods = kubeobject::path::Target::parse("/api/v1/namespaces/default/pods").unwrap();
+    let (asked, account) =
+        (kubeobject::rbac::Attributes::of("GET", &pods), Actor::service_account(ProjectId::DEFAULT, "default", "a"));
+    let deployer = alice(&all, api::user::ProjectRole::Deployer).await;
+    for (writer, grants) in [(Actor::system("test"), false), (deployer, false), (Actor::ROOT, true)] {
+        let write = own_write(kind.preferred(), &id(kind), Change::Patch(PatchType::Merge, json!({})));
+        all.manifests.write(&writer, write, false).await.unwrap();
+        let state = all.cluster.state();
+        assert_eq!(account.for_request(&state, &asked).is_ok(), grants, "{writer}");
+        assert_eq!(id(kind).rendered(&state).unwrap()["metadata"]["annotations"]["roost/inactive"].is_null(), grants);
+    }
 }
 
 async fn alice(all: &Services, role: api::user::ProjectRole) -> Actor {
@@ -268,13 +289,14 @@ async fn a_write_that_keeps_the_pod_template_keeps_the_pods_of_an_earlier_releas
     let (mut state, mut document) = (all.cluster.state(), Value::clone(&stored(&all, kind).document));
     let earlier = std::sync::Arc::make_mut(&mut std::sync::Arc::make_mut(state.jobs.get_mut("shop").unwrap()).template);
     earlier.independent_containers = false;
+    earlier.service_account = None;
     earlier.containers.iter_mut().for_each(|container| container.termination_log = None);
     let new_settings = |document: &Value| {
         let template =
             super::objects::Objects::compile(&state, &id(kind), document).unwrap().compiled.job.unwrap().definition.template;
-        (template.independent_containers, template.containers[0].termination_log.is_some())
+        (template.independent_containers, template.containers[0].termination_log.is_some(), template.service_account.is_some())
     };
-    assert_eq!(new_settings(&document), (false, false));
+    assert_eq!(new_settings(&document), (false, false, false));
     document["spec"]["template"]["spec"]["containers"][0]["args"] = json!(["b"]);
-    assert_eq!(new_settings(&document), (true, true));
+    assert_eq!(new_settings(&document), (true, true, true));
 }

@@ -3,10 +3,12 @@
 use super::{
     Manifests, Outcome, claims,
     errors::{api_error, derived, failure},
+    lifecycle,
     objects::is_orphan,
     own::own_write,
     staging::Admitted,
     stored::{ManifestId, set, take},
+    webhooks::Review,
 };
 use admit::{Actor, Verb};
 use api::{ClusterState, Error, Name, Result, Timestamp, project::ProjectId, resource::Manifest};
@@ -54,7 +56,9 @@ fn built_in(state: &ClusterState, id: &ManifestId, change: &Change) -> Result<Op
         }));
     }
     let may_be_derived = match id.kind.pod_template() {
+        None if super::accounts::is_provided(id) => true,
         Some(_) => !id.job().is_ok_and(|job| is_orphan(state, job.as_str())),
+        None if id.kind == Kind::ClusterRole => true,
         None => matches!(id.kind, Kind::PersistentVolumeClaim | Kind::PersistentVolume | Kind::Endpoints | Kind::EndpointSlice),
     };
     match may_be_derived && id.rendered(state).is_some() {
@@ -66,14 +70,19 @@ fn built_in(state: &ClusterState, id: &ManifestId, change: &Change) -> Result<Op
 
 /// Checks that the caller may write or delete the manifests of a kind.
 pub(super) fn authorise(actor: &Actor, kind: Kind) -> Result<()> {
-    actor.may(if kind.preferred().is_namespaced { Verb::Deploy } else { Verb::Administer })
+    actor.may(if kind.preferred().is_namespaced || actor.writes_cluster_wide() { Verb::Deploy } else { Verb::Administer })
 }
 
 impl ManifestId {
     /// Returns the document that a write makes of the `current` one, with its defaults, if it is valid.
     pub(super) fn written(&self, state: &ClusterState, write: Write, current: Option<&Value>) -> Result<Written, Failure> {
+        self.addressed(state, write)?.apply(current, &rfc3339(clock::now()))
+    }
+
+    /// Returns a write with this object's name, namespace and definition.
+    pub(super) fn addressed(&self, state: &ClusterState, write: Write) -> Result<Write, Failure> {
         let namespace = Some(self.snapshot(state).namespace.to_owned());
-        Write { name: Some(self.name.clone()), namespace, ..write }.apply(current, &rfc3339(clock::now()))
+        Ok(Write { name: Some(self.name.clone()), namespace, definition: super::custom::definition_for(state, self)?, ..write })
     }
 }
 
@@ -81,6 +90,7 @@ impl Manifests {
     /// Creates, replaces or patches an object in the actor's project. Returns once the cached state has the change.
     pub async fn write(&self, actor: &Actor, write: Write, dry_run: bool) -> Result<Outcome, Failure> {
         let kind = write.resource.kind;
+        lifecycle::check_status(&write)?;
         match kind {
             Kind::Namespace => return Box::pin(self.write_namespace(actor, write, dry_run)).await,
             Kind::Node => return Box::pin(self.write_node(actor, write, dry_run)).await,
@@ -99,6 +109,8 @@ impl Manifests {
             }
         }
         let _blocker = if kind.pod_template().is_some() { Some(self.images.block_pruning().await) } else { None };
+        // Webhooks must see the same generated name in each attempt.
+        let write = Write { name: Some(name_of(&write)), ..write };
         let written = self.transact(actor, dry_run, |txn| self.stage_write(txn, actor.scope.project(), &write));
         let (mut outcome, revision) = written.await?;
         set_version(&mut outcome.document, revision);
@@ -115,16 +127,26 @@ impl Manifests {
         if write.resource.origin != Origin::Stored {
             return Err(derived(id.kind, &id.name));
         }
+        lifecycle::check_request(&state, &id, write)?;
         let version = txn.cached().revisions.get(&id.key()).copied();
         let current = match self.current(&state, &id).map_err(failure)? {
             None => built_in(&state, &id, &write.change)?,
             stored => stored,
         };
-        let Written { mut document, mut warnings } = id.written(&state, write.clone(), current.as_ref())?;
+        let mut review = Review::new(txn, &id, current.as_ref());
+        let Written { mut document, mut warnings } = review.written(txn, write.clone())?;
         id.check_version(txn, take(&mut document, "/metadata", "resourceVersion").as_ref().and_then(Value::as_str))?;
-        let admitted = Admitted::new(&state, &id, document, current.as_ref())?;
-        warnings.extend(self.stage_admitted(txn, admitted, None).map_err(failure)?);
+        if write.is_status && !id.kind.is_custom() {
+            review.validate(txn, &document)?;
+            Self::stage_status(txn, &id, &document).map_err(failure)?;
+        } else {
+            let admitted = Admitted::new(&state, &id, document, current.as_ref())?;
+            review.validate(txn, &admitted.document)?;
+            warnings.extend(self.stage_admitted(txn, admitted, None).map_err(failure)?);
+        }
+        super::custom::check_write(&state, txn, &id)?;
         let mut document = self.current(&txn.state(), &id).map_err(failure)?.unwrap_or_default();
+        self.stage_finalized(txn, &id).map_err(failure)?;
         set_version(&mut document, version.unwrap_or(0));
         Ok(Outcome { document, warnings, created: current.is_none() })
     }

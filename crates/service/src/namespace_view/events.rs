@@ -1,4 +1,5 @@
-//! Roost's events as Events of the objects that clients see, and warnings for what waits at present.
+//! Roost's events as Events of the objects that clients see, and warnings for what waits at present. The Events that clients
+//! have written are listed with them.
 
 use std::collections::BTreeMap;
 
@@ -6,8 +7,8 @@ use api::{
     cluster::event::{Event, EventReason},
     object::{ObjectKind, Uid},
     plan::Owner,
-    project::{ProjectScope, local_name},
-    resource::{self, Spec, manifest::ManifestWaitCause},
+    project::local_name,
+    resource::{self, Manifest, Spec, manifest::ManifestWaitCause},
     spec::instance_uid,
 };
 use cluster::Cluster;
@@ -87,7 +88,8 @@ pub async fn list(cluster: &Cluster, snapshot: Snapshot<'_>) -> Vec<Value> {
         log = cluster.events().after(0).await;
     }
     log.retain(|event| is_recent(event) && snapshot.project.owns(&event.name));
-    [of_manifests(snapshot, &log), of_workloads(snapshot, &log), of_pods(snapshot, &log)].into_iter().flatten().collect()
+    let written = status::list(snapshot, Kind::Event).iter().map(|item| (item.render)()).collect();
+    [of_manifests(snapshot, &log), of_workloads(snapshot, &log), of_pods(snapshot, &log), written].into_iter().flatten().collect()
 }
 
 /// Returns the events of one kind of object, by the objects' local names.
@@ -108,7 +110,9 @@ fn converted(snapshot: Snapshot<'_>, object: &Value, events: &[&Event]) -> Vec<V
 
 fn of_manifests(snapshot: Snapshot<'_>, log: &[Event]) -> Vec<Value> {
     let (mut events, mut all) = (by_name(log, resource::Kind::Manifest.into()), Vec::new());
-    for record in snapshot.state.records.in_scope(resource::Kind::Manifest, ProjectScope::One(snapshot.project)) {
+    let logged = log.iter().filter_map(|event| snapshot.state.records.get(resource::Kind::Manifest, &event.name.parse().ok()?));
+    let custom = logged.filter(|record| Manifest::of(record).is_some_and(|own| own.definition.is_some()));
+    for record in Manifest::built_in(snapshot.state, snapshot.project).chain(custom) {
         let Spec::Manifest(manifest) = &record.spec else { continue };
         let mut own = events.remove(record.name.local()).unwrap_or_default();
         // Kubernetes has no events for writes.

@@ -3,8 +3,11 @@
 //! Like [`crate::scoped`], it holds the whole state privately. Its objects do not depend on the caller's role, because requests
 //! share them through a cache, so they must still be redacted for each reader.
 
+mod custom;
 mod events;
 mod metrics;
+
+pub use custom::{CustomChanges, CustomSource};
 
 use crate::Services;
 use admit::Actor;
@@ -14,27 +17,38 @@ use api::{
     project::{ProjectId, Projects},
     resource::{self, Manifest, Spec},
 };
-use cluster::{CachedState, Cluster, clock};
-use kubemap::status::{self, Item, PodRef, Snapshot, Terminating};
-use kubeobject::Kind;
+use cluster::{CachedState, clock};
+use kubemap::status::{self, CustomObjects, Item, PodRef, Snapshot, Terminating};
+use kubeobject::{Kind, custom::Definition};
 use serde_json::Value;
+use std::sync::Arc;
+use wire::identity::Identity;
 
 /// The cluster at one revision. One request can cover several namespaces, and takes the view of each from here.
 #[derive(Default)]
-pub struct Namespaces(CachedState);
+pub struct Namespaces(CachedState, Option<Arc<Identity>>);
 
 /// The projects that [`Namespaces::detect_deletion`] saw last.
 #[derive(Default)]
 pub struct KnownProjects(Projects);
 
 impl Namespaces {
-    pub fn read(cluster: &Cluster) -> Self {
-        Self(cluster.cached())
+    pub fn read(services: &Services) -> Self {
+        Self(services.cluster.cached(), Some(services.tokens.manager_identity()))
     }
 
     /// Returns the store's revision.
     pub fn revision(&self) -> u64 {
         self.0.state.revision
+    }
+
+    /// Returns the definitions of all custom kinds, which every caller may read.
+    pub fn definitions(&self) -> Vec<Definition> {
+        admit::custom::definitions(&self.0.state)
+    }
+
+    pub fn definition(&self, name: &str) -> Option<Definition> {
+        admit::custom::definition(&self.0.state, name)
     }
 
     /// Brings `known` up to date, and returns whether one of its projects has been deleted.
@@ -50,7 +64,7 @@ impl Namespaces {
         let own = kind.preferred().is_namespaced.then_some(actor.scope.project());
         let namespace = own.and_then(|project| state.projects.name_of(project)).unwrap_or_default();
         let snapshot = Snapshot { state, project: own.unwrap_or(ProjectId::DEFAULT), namespace, now: clock::now() };
-        NamespaceView { cached: &self.0, snapshot, kind }
+        NamespaceView { cached: &self.0, authority: self.1.as_ref().map_or("", |own| &own.authority), snapshot, kind }
     }
 }
 
@@ -58,6 +72,8 @@ impl Namespaces {
 #[derive(Clone, Copy)]
 pub struct NamespaceView<'a> {
     cached: &'a CachedState,
+    /// The trusted CAs in PEM.
+    authority: &'a str,
     snapshot: Snapshot<'a>,
     kind: Kind,
 }
@@ -79,7 +95,22 @@ impl<'a> NamespaceView<'a> {
 
     /// Returns the objects that follow from the cluster state, ordered by name.
     pub fn list(self) -> Vec<Item<'a>> {
-        status::list(self.snapshot, self.kind)
+        let mut items = status::list(self.snapshot, self.kind);
+        if self.kind == Kind::ConfigMap {
+            status::in_cluster::add_authority(&mut items, self.authority);
+        }
+        items
+    }
+
+    /// For a custom kind, returns what [`Self::custom_changes`] of a later view compares with.
+    pub fn custom_source(self) -> Option<CustomSource> {
+        let version = CustomObjects::new(self.snapshot, self.kind)?.version;
+        Some(CustomSource { records: self.snapshot.state.records.clone(), version })
+    }
+
+    /// Returns how the objects of a custom kind have changed, or `None` if all must be listed again.
+    pub fn custom_changes(self, since: &CustomSource) -> Option<CustomChanges<'a>> {
+        since.changes(&CustomObjects::new(self.snapshot, self.kind)?, &self.snapshot.state.records)
     }
 
     /// Returns the objects of a kind that changes while the cluster state does not, or `None` for any other kind.
@@ -124,6 +155,6 @@ impl<'a> NamespaceView<'a> {
     }
 
     fn record_name(self, name: &str) -> Option<Name> {
-        Manifest::record_name(self.kind.as_str(), name).ok()?.stored(self.project()).ok()
+        Manifest::record_name(self.kind.record_key(), name).ok()?.stored(self.project()).ok()
     }
 }

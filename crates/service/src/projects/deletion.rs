@@ -25,6 +25,8 @@ use tokio::time::timeout;
 const BATCH_SIZE: usize = 500;
 /// The longest wait for the instances to stop. A database may take two minutes.
 const STOP_TIMEOUT: Duration = Duration::from_secs(240);
+/// The longest wait for controllers to remove the finalizers of the project's Kubernetes objects.
+const FINALIZERS_TIMEOUT: Duration = Duration::from_secs(60);
 /// The longest wait for a server to delete its kept logs.
 const LOGS_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -81,11 +83,12 @@ fn volumes(state: &ClusterState, id: ProjectId) -> Vec<(String, Option<Name>)> {
     admit::volume::views_in(state, ProjectScope::One(id)).into_iter().map(|view| (view.name, view.server)).collect()
 }
 
-/// Describes each object of a project.
+/// Describes each object of a project, except its Kubernetes Events.
 fn contents(cached: &CachedState, id: ProjectId) -> Vec<String> {
     let stored = [Step::Workloads, Step::Records].into_iter().flat_map(|step| keys(cached, id, step));
-    let objects =
-        stored.filter_map(|key| ObjectRef::of_store_key(&key)).map(|one| format!("{} {}", one.kind, local_name(&one.name)));
+    let is_event = |one: &ObjectRef| one.kind == Kind::Manifest.into() && local_name(&one.name).starts_with("event-");
+    let objects = stored.filter_map(|key| ObjectRef::of_store_key(&key)).filter(|one| !is_event(one));
+    let objects = objects.map(|one| format!("{} {}", one.kind, local_name(&one.name)));
     objects.chain(volumes(&cached.state, id).into_iter().map(|(name, _)| format!("volume {}", local_name(&name)))).collect()
 }
 
@@ -217,7 +220,18 @@ impl Projects {
         self.cluster.transact(actor, dry_run, |txn| stage_start(txn, name, force, Some(&self.discovery))).await
     }
 
+    /// Gives controllers the time to clean up, while those in the project still run. The garbage collector marks their objects.
+    async fn wait_for_finalizers(&self, ctx: &Context<Data>, id: ProjectId) -> Result<()> {
+        let first = |cached: &CachedState| kubemap::finalizers::first_in(&cached.state, id);
+        let Some(finalizer) = first(&self.cluster.cached()) else { return Ok(()) };
+        ctx.progress(OperationProgress::message(format!("waiting for {finalizer}")));
+        let _ = timeout(FINALIZERS_TIMEOUT, self.cluster.wait_for(|cached| first(cached).is_none().then_some(()))).await;
+        let warning = first(&self.cluster.cached()).map(|left| format!("no controller has completed {left}"));
+        ctx.update(|data| data.warnings = Vec::from_iter(warning.clone())).await
+    }
+
     async fn delete_workloads(&self, ctx: &Context<Data>, id: ProjectId) -> Result<()> {
+        self.wait_for_finalizers(ctx, id).await?;
         ctx.transact(|txn, _| crate::sites::staging::remove_where(txn, id, &|_, _| true)).await?;
         delete_keys(ctx, Step::Workloads).await?;
         ctx.progress(OperationProgress::message("waiting for the instances to stop"));
@@ -245,7 +259,7 @@ impl Projects {
         let state = self.cluster.state();
         let calls: Vec<_> = state.servers.keys().map(|server| self.delete_logs_on(&state, server, id)).collect();
         let outcomes = join_all(calls).await;
-        let mut warnings = Vec::new();
+        let mut warnings = ctx.data()?.warnings;
         for (server, outcome) in state.servers.keys().zip(outcomes) {
             warnings
                 .extend(outcome.err().map(|error| format!("{server} may still have logs or volumes of the project: {error}")));

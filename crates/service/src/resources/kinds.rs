@@ -78,7 +78,7 @@ impl Hooks {
             Kind::Lb | Kind::Vip => MANAGED,
             Kind::Manifest => Self {
                 stage: Resources::stage_manifest,
-                remove: |all, txn, id, _| all.manifests.stage_remove(txn, &id.name),
+                remove: |all, txn, id, _| all.manifests.stage_reviewed_removal(txn, &id.name),
                 ..PLAIN
             },
             Kind::Network => Self { builtin: Some(network::DEFAULT), stage: Resources::stage_network, ..PLAIN },

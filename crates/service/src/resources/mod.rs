@@ -79,7 +79,7 @@ pub fn view(state: &ClusterState, record: &Record) -> RecordView {
     let used_by = plan::resource_users(state, kind, name);
     let given = used_by.iter().filter(|_| Hooks::of(kind).is_delivered);
     RecordView {
-        record: record.redacted(),
+        record: crate::manifests::without_cluster_content(state, record.redacted()),
         undelivered: given.flat_map(|user| crate::view::undelivered(state, user)).collect(),
         used_by,
         runs: crate::view::record_containers(state, record),
@@ -113,7 +113,7 @@ impl Resources {
 
     /// Deletes a resource that nothing uses. With `force`, a share or pool loses the records of its volumes too.
     pub async fn remove(&self, actor: &Actor, id: &ResourceId, force: bool, dry_run: bool) -> Result<ChangeSummary> {
-        self.cluster.transact(actor, dry_run, |txn| self.stage_remove(txn, id, force)).await
+        self.manifests.with_webhooks(|| self.cluster.transact(actor, dry_run, |txn| self.stage_remove(txn, id, force))).await
     }
 
     /// Stages what [`Self::remove`] commits.

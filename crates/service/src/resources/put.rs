@@ -40,7 +40,9 @@ impl Resources {
             return self.put_storage(actor, request).await;
         }
         let prepared = Box::pin(self.prepare(actor, request, None)).await?;
-        self.cluster.transact(actor, prepared.options.dry_run, |txn| self.stage(txn, &prepared)).await
+        self.manifests
+            .with_webhooks(|| self.cluster.transact(actor, prepared.options.dry_run, |txn| self.stage(txn, &prepared)))
+            .await
     }
 
     async fn put_storage(&self, actor: &Actor, PutRequest { id, spec, options }: PutRequest) -> Result<ChangeSummary> {

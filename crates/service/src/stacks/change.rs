@@ -186,7 +186,7 @@ impl Stacks {
     /// Stages every object of a prepared change. The caller stages the revision.
     pub(super) fn stage(&self, txn: &mut Transaction, change: &Change<'_>) -> Result<Staged> {
         let (earlier, exact) = (txn.cached(), Detail::Exact(self.cluster.keys()));
-        let mut effects = self.stage_items(txn, change)?;
+        let mut effects = crate::manifests::in_batch(|| self.stage_items(txn, change))?;
         effects.started = stage_starts(txn, &earlier.state, change)?;
         let (later, members) = (txn.cached(), change.owner.members(&earlier.state));
         let (before, after) = (&earlier.state, &later.state);

@@ -21,9 +21,13 @@ pub(super) fn describe(
     exact: Detail<'_>,
 ) -> Result<Option<ObjectChange>> {
     let Some(new) = export::object(after, object, exact)? else { return Ok(None) };
-    let Some(old) = export::object(before, object, exact)? else {
+    let Some(mut old) = export::object(before, object, exact)? else {
         return Ok(Some(ObjectChange { object: object.clone(), action: Action::Create, fields: Vec::new(), restarts: false }));
     };
+    // A role or a binding of an earlier release takes effect without a change of its document.
+    if declared::find(before, object).zip(declared::find(after, object)).is_some_and(|(old, new)| new.grants && !old.grants) {
+        old.annotations.insert(kubemap::status::INACTIVE.to_owned(), "true".to_owned());
+    }
     let mut fields = diff::fields(&old, &new);
     if !fields.is_empty() && restarts(before, after, object) {
         let reasons: &[&str] = match object.kind {

@@ -215,30 +215,36 @@ impl Stacks {
             Change::new(Owner::Stack(name), &request, if data.restores.is_some() { Purpose::Undo } else { Purpose::Apply });
         self.prepare(ctx.actor(), &mut change, item::parse_all(&request.objects)?, false).await?;
         let _blocker = self.images.block_pruning().await;
-        let committed = ctx.transact(|txn, data| {
-            if data.progress.applied.is_some() {
-                return Ok(());
-            }
-            let previous = txn.cached().stacks.get(name).map(|stack| stack.revision);
-            let staged = self.stage(txn, &change)?;
-            let summary = diff::summary(&staged.changes);
-            if let (Some(previous), true) = (previous.filter(|previous| *previous > 0), staged.is_empty()) {
-                // Pulling the images again has brought nothing new, or jobs are only started again.
-                data.progress.summary = Some(format!("stack {name} is unchanged at revision {previous}"));
-                data.progress.applied = Some(Effects { awaited: staged.effects.awaited, ..Effects::default() });
-                return self.stage_source(txn, name, previous, &request);
-            }
-            let revision = history::new_revision(txn, RevisionState::Applying, summary.clone());
-            let build = super::builds::of_revision(txn.cached().stacks.get(name).map(AsRef::as_ref), &request, data.restores);
-            let number =
-                self.stage_revision(txn, name, StackRevision { restores: data.restores, build, ..revision }, &staged.content)?;
-            self.stage_content(txn, name, Content::BeforeChange, &staged.before)?;
-            self.stage_source(txn, name, number, &request)?;
-            let reason = if previous.is_some() { EventReason::Changed } else { EventReason::Created };
-            txn.event(stack_ref(name), reason, format!("revision {number}: {summary}"));
-            data.progress.revisions = Some(Revisions { number, previous: previous.unwrap_or(0) });
-            data.progress.applied = Some(staged.effects);
-            Ok(())
+        let committed = self.resources.manifests.with_webhooks(|| {
+            ctx.transact(|txn, data| {
+                if data.progress.applied.is_some() {
+                    return Ok(());
+                }
+                let previous = txn.cached().stacks.get(name).map(|stack| stack.revision);
+                let staged = self.stage(txn, &change)?;
+                let summary = diff::summary(&staged.changes);
+                if let (Some(previous), true) = (previous.filter(|previous| *previous > 0), staged.is_empty()) {
+                    // Pulling the images again has brought nothing new, or jobs are only started again.
+                    data.progress.summary = Some(format!("stack {name} is unchanged at revision {previous}"));
+                    data.progress.applied = Some(Effects { awaited: staged.effects.awaited, ..Effects::default() });
+                    return self.stage_source(txn, name, previous, &request);
+                }
+                let revision = history::new_revision(txn, RevisionState::Applying, summary.clone());
+                let build = super::builds::of_revision(txn.cached().stacks.get(name).map(AsRef::as_ref), &request, data.restores);
+                let number = self.stage_revision(
+                    txn,
+                    name,
+                    StackRevision { restores: data.restores, build, ..revision },
+                    &staged.content,
+                )?;
+                self.stage_content(txn, name, Content::BeforeChange, &staged.before)?;
+                self.stage_source(txn, name, number, &request)?;
+                let reason = if previous.is_some() { EventReason::Changed } else { EventReason::Created };
+                txn.event(stack_ref(name), reason, format!("revision {number}: {summary}"));
+                data.progress.revisions = Some(Revisions { number, previous: previous.unwrap_or(0) });
+                data.progress.applied = Some(staged.effects);
+                Ok(())
+            })
         });
         committed.await
     }
@@ -326,20 +332,22 @@ impl Stacks {
         let mut change = Change::new(Owner::Stack(name), &request, Purpose::Rollback);
         self.prepare(ctx.actor(), &mut change, items, false).await?;
         let _blocker = self.images.block_pruning().await;
-        let committed = ctx.transact(|txn, data| {
-            if data.progress.rolled_back.is_some() {
-                return Ok(());
-            }
-            let (failed, mut staged) = (txn.state(), self.stage(txn, &change)?);
-            // A program without a restart policy may have exited because of the secret that is now restored.
-            for one in data.progress.applied.iter().flat_map(|applied| &applied.awaited).filter(|one| one.restarts_in_place) {
-                staged.effects.awaited.extend(power::stage_start_of_ended(txn, &failed, &one.object)?.then(|| one.clone()));
-            }
-            for object in data.progress.applied.iter().flat_map(|applied| &applied.adopted) {
-                txn.edit_metadata(object, |metadata| metadata.owner = None)?;
-            }
-            data.progress.rolled_back = Some(staged.effects);
-            stage_failure(txn, ctx, name, revisions)
+        let committed = self.resources.manifests.with_webhooks(|| {
+            ctx.transact(|txn, data| {
+                if data.progress.rolled_back.is_some() {
+                    return Ok(());
+                }
+                let (failed, mut staged) = (txn.state(), self.stage(txn, &change)?);
+                // A program without a restart policy may have exited because of the secret that is now restored.
+                for one in data.progress.applied.iter().flat_map(|applied| &applied.awaited).filter(|one| one.restarts_in_place) {
+                    staged.effects.awaited.extend(power::stage_start_of_ended(txn, &failed, &one.object)?.then(|| one.clone()));
+                }
+                for object in data.progress.applied.iter().flat_map(|applied| &applied.adopted) {
+                    txn.edit_metadata(object, |metadata| metadata.owner = None)?;
+                }
+                data.progress.rolled_back = Some(staged.effects);
+                stage_failure(txn, ctx, name, revisions)
+            })
         });
         committed.await
     }
@@ -349,11 +357,13 @@ impl Stacks {
         let (request, name) = (StackRequest { remove_data: data.remove_data, ..StackRequest::default() }, &data.stack);
         let change = Change::new(Owner::Stack(name), &request, Purpose::Apply);
         self.stop_in_order(ctx.actor(), name, &request.keep).await?;
-        let removed = ctx.transact(|txn, data| {
-            if data.progress.applied.is_none() {
-                data.progress.applied = Some(self.stage(txn, &change)?.effects);
-            }
-            Ok(data.progress.applied.clone().unwrap_or_default().leftovers)
+        let removed = self.resources.manifests.with_webhooks(|| {
+            ctx.transact(|txn, data| {
+                if data.progress.applied.is_none() {
+                    data.progress.applied = Some(self.stage(txn, &change)?.effects);
+                }
+                Ok(data.progress.applied.clone().unwrap_or_default().leftovers)
+            })
         });
         let problems = self.remove_leftovers(ctx, name, &removed.await?).await;
         if !problems.is_empty() {

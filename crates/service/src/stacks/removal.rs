@@ -126,11 +126,10 @@ impl Stacks {
         let removed = if is_killed {
             self.containers.remove(actor, &Target { server: None, name: object.parsed_name()?, slot: None }, true, false).await
         } else if object.kind != ObjectKind::Volume {
-            self.cluster
-                .transact(actor, false, |txn| {
-                    if is_member(&txn.state()) { stage(txn, &self.resources, object).map(drop) } else { Ok(()) }
-                })
-                .await
+            let remove = |txn: &mut Transaction| {
+                if is_member(&txn.state()) { stage(txn, &self.resources, object).map(drop) } else { Ok(()) }
+            };
+            self.resources.manifests.with_webhooks(|| self.cluster.transact(actor, false, remove)).await
         } else if is_member(&self.cluster.state()) {
             self.volumes.delete_volume(actor, &object.name, None, false).await
         } else {

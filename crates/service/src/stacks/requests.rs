@@ -137,13 +137,15 @@ impl Stacks {
             Change::new(Owner::Stack(name), &request, if restores.is_some() { Purpose::Undo } else { Purpose::Apply });
         change.assumed_images = fetching.iter().chain(request.building.iter().filter(|_| dry_run)).cloned().collect();
         self.prepare(actor, &mut change, items, true).await?;
-        let tried = self.cluster.transact_with(actor, true, |txn| {
-            let staged = self.stage(txn, &change)?;
-            if !staged.is_empty() {
-                // This fails if the revision is too large for the store.
-                self.stage_content(txn, name, Content::BeforeChange, &staged.content)?;
-            }
-            Ok(staged)
+        let tried = self.resources.manifests.with_webhooks(|| {
+            self.cluster.transact_with(actor, true, |txn| {
+                let staged = self.stage(txn, &change)?;
+                if !staged.is_empty() {
+                    // This fails if the revision is too large for the store.
+                    self.stage_content(txn, name, Content::BeforeChange, &staged.content)?;
+                }
+                Ok(staged)
+            })
         });
         let staged = tried.await?.0;
         let unchanged = revision > 0 && staged.is_empty() && fetching.is_empty() && request.recreate.is_empty();
@@ -217,9 +219,11 @@ impl Stacks {
     pub async fn delete(&self, actor: &Actor, name: &Name, query: StackDeleteQuery) -> Result<StackPlan> {
         actor.may(Verb::Deploy)?;
         let request = StackRequest { remove_data: query.remove_data, ..StackRequest::default() };
-        let tried = self.cluster.transact_with(actor, true, |txn| {
-            let revision = history::find(&txn.cached(), name)?.revision;
-            Ok(plan_of(name, revision, &self.stage(txn, &Change::new(Owner::Stack(name), &request, Purpose::Apply))?))
+        let tried = self.resources.manifests.with_webhooks(|| {
+            self.cluster.transact_with(actor, true, |txn| {
+                let revision = history::find(&txn.cached(), name)?.revision;
+                Ok(plan_of(name, revision, &self.stage(txn, &Change::new(Owner::Stack(name), &request, Purpose::Apply))?))
+            })
         });
         let plan = tried.await?.0;
         if query.dry_run {

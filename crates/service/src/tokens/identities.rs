@@ -42,8 +42,17 @@ impl Identities {
     pub async fn issue(&self, who: &Principal, request: &IdentityRequest) -> Result<IdentityToken> {
         let state = self.cluster.state();
         let claims = rules::claims(&state, &calling_server(&state, who)?.name, request, now())?;
-        let token = self.key.get_or_try_init(|| self.load_or_create_key()).await?.sign(&claims)?;
+        let token = self.signing_key().await?.sign(&claims)?;
         Ok(IdentityToken { token, expires_in: rules::LIFETIME, project: claims.project })
+    }
+
+    /// Returns the key, which the first call in a cluster creates.
+    pub(super) async fn signing_key(&self) -> Result<&SigningKey> {
+        self.key.get_or_try_init(|| self.load_or_create_key()).await
+    }
+
+    pub(super) fn loaded_key(&self) -> Option<&SigningKey> {
+        self.key.get()
     }
 
     pub async fn public_keys(&self) -> Result<IdentityKeys> {

@@ -1,5 +1,7 @@
 //! Tokens of all kinds: for joining, for the API and for the registry. A token's secret is shown once, and only its hash is stored.
 
+pub mod account_claims;
+pub mod accounts;
 pub mod bearer;
 mod console;
 pub mod docker;
@@ -82,18 +84,27 @@ pub struct Tokens {
     pub servers: Arc<server_rights::ServerRights>,
     /// The signed tokens of instances.
     pub identities: Arc<identities::Identities>,
+    /// The signed tokens of Kubernetes service accounts.
+    pub accounts: Arc<accounts::Accounts>,
 }
 
 impl Tokens {
     pub fn new(cluster: &Cluster, authority: &Arc<ClusterAuthority>, port: u16) -> Self {
+        let identities = Arc::new(identities::Identities::new(cluster));
         Self {
             cluster: cluster.clone(),
             authority: Arc::clone(authority),
             port,
             usage: Arc::default(),
             servers: Arc::default(),
-            identities: Arc::new(identities::Identities::new(cluster)),
+            accounts: Arc::new(accounts::Accounts::new(cluster, &identities)),
+            identities,
         }
+    }
+
+    /// Returns the manager's current identity, which includes the trusted CAs.
+    pub(crate) fn manager_identity(&self) -> Arc<wire::identity::Identity> {
+        self.authority.identity().current()
     }
 
     /// Authenticates an API token and records its use.

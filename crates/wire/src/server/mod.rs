@@ -38,8 +38,9 @@ use model::{Error, Result};
 use nix::sys::resource::{Resource, getrlimit};
 use std::{convert::Infallible, future::Future, io, net::SocketAddr, path::Path, sync::Arc, time::Duration};
 use tokio::{
+    io::{AsyncBufReadExt as _, BufReader},
     sync::{OwnedSemaphorePermit, Semaphore},
-    time::{sleep, timeout},
+    time::{sleep, timeout, timeout_at},
 };
 use tokio_rustls::TlsAcceptor;
 use tower::ServiceExt as _;
@@ -55,6 +56,16 @@ pub const SHUTDOWN_GRACE: Duration = Duration::from_secs(2);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// The shortest time between two warnings that a listener cannot accept connections.
 const ACCEPT_WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The extension of each request whose connection an agent relays for a pod. Its client's certificate is ignored.
+#[derive(Clone, Copy)]
+pub struct Relayed;
+
+impl Relayed {
+    /// The byte that the agent sends before those of the pod. No TLS record starts with it. It only takes rights away, and so needs
+    /// no authentication.
+    pub const PREFIX: u8 = b'K';
+}
 
 /// A connection's permit, one of [`CONNECTIONS_MAX`]. It is released when the last clone is dropped.
 pub(crate) type ConnectionPermit = Arc<OwnedSemaphorePermit>;
@@ -194,7 +205,11 @@ where
 
 /// Performs the server's TLS handshake, and returns the stream and the authenticated client.
 async fn accept_tls(stream: Connection, acceptor: &TlsAcceptor) -> io::Result<(Connection, Principal, Option<Mark>)> {
-    let handshake = timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream).into_fallible());
+    let (mut stream, deadline) = (BufReader::with_capacity(1, stream), base::env::timer() + HANDSHAKE_TIMEOUT);
+    let is_relayed = timeout_at(deadline, stream.fill_buf()).await??.first() == Some(&Relayed::PREFIX);
+    stream.consume(usize::from(is_relayed));
+    let stream: Connection = Box::new(stream);
+    let handshake = timeout_at(deadline, acceptor.accept(stream).into_fallible());
     let stream = match handshake.await? {
         Ok(stream) => stream,
         Err((error, stream)) => {
@@ -203,6 +218,9 @@ async fn accept_tls(stream: Connection, acceptor: &TlsAcceptor) -> io::Result<(C
             return Err(error);
         }
     };
+    if is_relayed {
+        return Ok((Box::new(stream), Principal::Anonymous, Some(Mark::Relayed)));
+    }
     let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
     // No CA has verified this certificate, so nothing else may be read from it.
     if let Some(client) = certificate.and_then(|der| DockerClient::of(der)) {
@@ -214,10 +232,11 @@ async fn accept_tls(stream: Connection, acceptor: &TlsAcceptor) -> io::Result<(C
     Ok((Box::new(stream), principal, mark))
 }
 
-/// What a client's certificate shows besides its principal.
+/// What a connection shows besides its principal.
 enum Mark {
     Manager(ManagerMark),
     Docker(DockerClient),
+    Relayed,
 }
 
 /// The client of one accepted connection.
@@ -268,6 +287,9 @@ impl Caller {
         }
         if let Some(Mark::Docker(client)) = &self.mark {
             extensions.insert(client.clone());
+        }
+        if matches!(self.mark, Some(Mark::Relayed)) {
+            extensions.insert(Relayed);
         }
         extensions.insert(Arc::clone(&self.permit));
         if let Some(address) = self.address {

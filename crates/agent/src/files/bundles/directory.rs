@@ -73,6 +73,8 @@ pub fn files(mount: &BundleMount, reader: &mut Reader<'_>) -> Result<Files, Driv
             }
         }
     }
+    // Only the containers that mount a token can see it, and their users need not be known.
+    mount.tokens.iter().try_for_each(|token| add(&token.path, reader.token(token).as_bytes(), Some(DEFAULT_MODE)))?;
     Ok(files)
 }
 
@@ -143,7 +145,7 @@ pub fn create_mount_points(run: &PodRun, pod_dir: &Path) -> Result<(), DriverErr
                 (&inner.target, source.exists() && !source.is_dir())
             });
             for (target, is_file) in binds.chain(container.tuning.tmpfs.keys().map(|target| (target, false))) {
-                if let Ok(inside) = relative(target).strip_prefix(relative(&outer.target)) {
+                if let Ok(inside) = resolved(target).strip_prefix(resolved(&outer.target)) {
                     create_mount_point(&outer.source.join(inside), is_file)
                         .map_err(|error| DriverError::retryable(format!("{target} cannot be created: {error}")))?;
                 }
@@ -151,6 +153,12 @@ pub fn create_mount_points(run: &PodRun, pod_dir: &Path) -> Result<(), DriverErr
         }
     }
     Ok(())
+}
+
+/// Returns a target as a relative path. In most images, `/var/run` is a link to `/run`.
+fn resolved(target: &str) -> PathBuf {
+    let path = relative(target);
+    if path.starts_with("run") { Path::new("var").join(path) } else { path }
 }
 
 fn create_mount_point(path: &Path, is_file: bool) -> io::Result<()> {

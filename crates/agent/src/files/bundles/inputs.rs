@@ -1,6 +1,7 @@
 //! The values from which variables and bundle mounts are made.
 
 use crate::{
+    identity::credentials::{self, Credentials},
     network::dns_config,
     pod::desired::{Desired, slot},
 };
@@ -10,12 +11,16 @@ use model::{
     assignment::{Assignment, ProjectedContent, ProjectedText, vservices::VserviceTable},
     primitives::bundle::{self, Entries},
     project::ProjectId,
-    spec::{BundleMount, BundleRef, InstanceFact, instance_uid},
+    spec::{
+        BundleMount, BundleRef, InstanceFact, PodTemplate, instance_uid,
+        service_account::{AUTHORITY_KEY, TokenFile},
+    },
 };
 use std::{
     collections::{BTreeMap, btree_map::Entry},
     hash::{DefaultHasher, Hash as _, Hasher as _},
     net::{IpAddr, Ipv4Addr},
+    sync::Arc,
 };
 use wire::encryption::Keys;
 
@@ -30,6 +35,8 @@ pub struct Inputs {
     contents: BTreeMap<BundleRef, ProjectedContent>,
     project: ProjectId,
     vservices: Option<VserviceTable>,
+    api_variables: Vec<(String, String)>,
+    account: Option<Arc<Credentials>>,
 }
 
 impl Inputs {
@@ -46,7 +53,26 @@ impl Inputs {
             contents: told.template.bundles().filter_map(content).collect(),
             project: ProjectId::of(&told.pod.display),
             vservices: assignment.names.vservices.clone(),
+            api_variables: told
+                .template
+                .service_account
+                .iter()
+                .flat_map(|_| credentials::variables(&assignment.network))
+                .collect(),
+            account: None,
         }
+    }
+
+    /// Adds the tokens, and the bundle with the cluster's CA. That replaces a stored one, which may come from another cluster.
+    pub fn add_account(&mut self, template: &PodTemplate, credentials: Arc<Credentials>) {
+        if let Some(source) = template.bundles().find(|source| template.is_authority(source)) {
+            let text = bundle::encode(&Entries::from([(AUTHORITY_KEY.to_owned(), credentials.authority.clone().into_bytes())]));
+            let mut hasher = DefaultHasher::new();
+            text.hash(&mut hasher);
+            self.contents
+                .insert(source.clone(), ProjectedContent { version: hasher.finish(), text: ProjectedText::Plain(text.into()) });
+        }
+        self.account = Some(credentials);
     }
 
     /// Returns a number that changes whenever a mount's files may. Containers can see it, so it depends on no bundle's values.
@@ -54,6 +80,7 @@ impl Inputs {
         let versions: Vec<_> = mount.bundles().map(|bundle| self.contents.get(bundle).map(|content| content.version)).collect();
         let mut hasher = DefaultHasher::new();
         (format!("{mount:?}"), versions, &self.name, self.address, self.server.as_str(), self.server_address).hash(&mut hasher);
+        self.account.as_ref().filter(|_| !mount.tokens.is_empty()).map(|account| account.version).hash(&mut hasher);
         hasher.finish()
     }
 }
@@ -85,6 +112,16 @@ impl<'a> Reader<'a> {
     /// Returns the names and values of the variables for the virtual services of the instance's project.
     pub fn vservice_variables(&self) -> Vec<(String, String)> {
         self.inputs.vservices.as_ref().map(|table| variables_of(table, self.inputs.project)).unwrap_or_default()
+    }
+
+    /// Returns the variables with the address of the Kubernetes API, if the pod has a service account.
+    pub fn api_variables(&self) -> &[(String, String)] {
+        &self.inputs.api_variables
+    }
+
+    /// Returns a token, which is empty until a manager has issued it.
+    pub fn token(&self, file: &TokenFile) -> &str {
+        self.inputs.account.as_ref().and_then(|account| account.tokens.get(&file.key())).map_or("", String::as_str)
     }
 
     /// Returns a bundle's entries, or `None` if it is optional and missing.

@@ -8,7 +8,7 @@ mod variables;
 
 pub use directory::create_mount_points;
 
-use crate::pod::desired::Desired;
+use crate::{identity::credentials::Credentials, pod::desired::Desired};
 use driver::{
     DriverError,
     runtime::{MountRun, PodRun},
@@ -20,7 +20,10 @@ use model::{
     collections::CollectMap as _,
     spec::{BundleMount, ContainerTemplate, PodTemplate},
 };
-use std::path::{Path, PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 use wire::encryption::Keys;
 
 /// Returns a container's bundle mounts, each with its directory below that of the pod's projected files.
@@ -40,6 +43,17 @@ pub fn mounts(container: &ContainerTemplate, pod_dir: &Path) -> Vec<MountRun> {
     all.collect()
 }
 
+/// Returns the directory of the service account's files, which the containers of a pod share.
+fn account_place(pod_dir: &Path) -> PathBuf {
+    pod_dir.join(directory::BUNDLES_DIR).join("account")
+}
+
+/// Returns the runtime's mount for the service account's files, if the container gets them unasked.
+pub fn account_mount(credentials: &Credentials, container: &ContainerTemplate, pod_dir: &Path) -> Option<MountRun> {
+    let target = credentials.automatic_mount(container)?.target;
+    Some(MountRun { source: account_place(pod_dir), subpath: None, target, read_only: true })
+}
+
 /// A pod's bundles and bundle mounts, as of one assignment.
 pub struct PodBundles {
     inputs: Inputs,
@@ -54,6 +68,16 @@ impl PodBundles {
             inputs: Inputs::new(id, told, assignment),
             mounts: mounts.map(|(place, mount)| (place, mount.clone())).collect_map(),
         }
+    }
+
+    /// Adds the files of the pod's service account.
+    #[must_use]
+    pub fn with_account(mut self, told: Desired<'_>, credentials: Option<Arc<Credentials>>, pod_dir: &Path) -> Self {
+        let Some(credentials) = credentials else { return self };
+        let automatic = told.template.containers.iter().find_map(|container| credentials.automatic_mount(container));
+        self.mounts.extend(automatic.map(|mount| (account_place(pod_dir), mount)));
+        self.inputs.add_account(told.template, credentials);
+        self
     }
 
     /// Leaves out the mounts of subpaths, which cannot be replaced while the pod runs.

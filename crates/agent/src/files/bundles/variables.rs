@@ -103,10 +103,11 @@ impl Environment {
 
 /// Adds a template's variables to the container's environment, and expands its command if the template asks for that.
 pub fn apply(run: &mut ContainerRun, template: &ContainerTemplate, reader: &mut Reader<'_>) -> Result<(), DriverError> {
-    if template.variables.is_empty() && !template.expand_command {
+    if template.variables.is_empty() && !template.expand_command && reader.api_variables().is_empty() {
         return Ok(());
     }
     let mut known = Environment::default();
+    reader.api_variables().iter().try_for_each(|(name, text)| known.set(name, Value::plain(text.clone())))?;
     template.env.iter().try_for_each(|(name, text)| known.set(name, Value::plain(text.clone())))?;
     template.variables.iter().try_for_each(|variable| known.add(variable, reader))?;
     run.env.retain(|entry| entry.split_once('=').is_none_or(|(name, _)| !known.values.contains_key(name)));

@@ -46,7 +46,7 @@ names! {
         containers, after, attachments, naming, stack, runs_beside;
         instance_name, publish, publish_locally, scratch, volume_group, wait_for_all, independent_containers,
         ports, stop_grace, drain_timeout, healthy_deadline, restart_in_place, persistent, labels, network, allow, shared,
-        isolation, restart_pause
+        isolation, restart_pause, service_account
     }
     ContainerTemplate {
         variables, bundle_mounts,

@@ -7,6 +7,7 @@ use crate::http::{
 use api::identity::{
     AGENT_SIGN_IN_PATH, AGENT_TOKEN_PATH, IdentityKeys, IdentityRequest, IdentityToken, KEYS_PATH, SiteVerdict, SiteVisit,
 };
+use api::spec::service_account::{AGENT_TOKENS_PATH, AccountTokens, AccountTokensRequest};
 use axum::{Router, extract::State, routing};
 use service::tokens::Tokens;
 use wire::{
@@ -20,6 +21,9 @@ pub const OPERATIONS: &[Operation] = &[
     post(AGENT_TOKEN_PATH, "agent_identity", "Sign a token for an instance of the calling server")
         .request_body::<IdentityRequest>()
         .json_response::<IdentityToken>(),
+    post(AGENT_TOKENS_PATH, "agent_account_tokens", "Sign the service account tokens of an instance of the calling server")
+        .request_body::<AccountTokensRequest>()
+        .json_response::<AccountTokens>(),
     post(AGENT_SIGN_IN_PATH, "agent_site_visit", "Check the visitor of a site on the calling server")
         .request_body::<SiteVisit>()
         .json_response::<SiteVerdict>(),
@@ -29,6 +33,7 @@ pub fn routes() -> Router<ApiState> {
     Router::new()
         .route(KEYS_PATH, routing::get(keys))
         .route(AGENT_TOKEN_PATH, routing::post(issue))
+        .route(AGENT_TOKENS_PATH, routing::post(issue_for_account))
         .route(AGENT_SIGN_IN_PATH, routing::post(check_visit))
 }
 
@@ -38,6 +43,14 @@ async fn keys(State(tokens): State<Tokens>) -> JsonResult<IdentityKeys> {
 
 async fn issue(State(tokens): State<Tokens>, who: Principal, Body(request): Body<IdentityRequest>) -> JsonResult<IdentityToken> {
     Ok(Json(tokens.identities.issue(&who, &request).await?))
+}
+
+async fn issue_for_account(
+    State(tokens): State<Tokens>,
+    who: Principal,
+    Body(request): Body<AccountTokensRequest>,
+) -> JsonResult<AccountTokens> {
+    Ok(Json(tokens.accounts.for_instance(&who, request.instance).await?))
 }
 
 async fn check_visit(State(tokens): State<Tokens>, who: Principal, Body(visit): Body<SiteVisit>) -> JsonResult<SiteVerdict> {

@@ -8,6 +8,7 @@ use api::{
     identity::Claims,
     path,
     project::{self, ProjectScope},
+    spec::service_account::{API_HOST, api_address},
 };
 use axum::{
     extract::{Request, State},
@@ -16,10 +17,13 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use cluster::{CachedState, token_record::id};
-use service::tokens::usage::Bearer;
+use service::tokens::{
+    account_claims::{AccountClaims, api_audience},
+    usage::Bearer,
+};
 use wire::{
     identity::{ClusterAuthority, DockerClient, Principal},
-    server::{ApiError, Breaker, Certificate, Json},
+    server::{ApiError, Breaker, Certificate, Json, Relayed},
 };
 
 /// The maximum number of host names that API tokens can add to the manager's certificate. TLS clients reject a very large
@@ -74,7 +78,10 @@ fn identify(api: &ApiState, request: &mut Request) -> Result<(), Refusal> {
     }
     let header = request.headers_mut().remove(header::AUTHORIZATION).filter(|_| request.uri().path() != path::JOIN);
     if let Some(token) = header.as_ref().and_then(instance_token) {
-        return admit_instance(api, token, request);
+        return match api.tokens.accounts.verify(token) {
+            Some(claims) => admit_account(api, claims, request),
+            None => admit_instance(api, token, request),
+        };
     }
     if let Some(header) = header {
         let bearer = secret(&header).and_then(|secret| api.tokens.authenticate(secret));
@@ -179,6 +186,33 @@ fn admit_instance(api: &ApiState, token: &str, request: &mut Request) -> Result<
     Ok(())
 }
 
+fn admit_account(api: &ApiState, claims: AccountClaims, request: &mut Request) -> Result<(), Refusal> {
+    if !kubeobject::path::is_kubernetes(request.uri().path()) {
+        return Err(Refusal::Unknown(Error::not_allowed("the token of a service account is valid only for the Kubernetes API")));
+    }
+    let state = api.cluster.state();
+    let credential = claims.credential(&state, &[api_audience()], cluster::clock::now()).map_err(Refusal::Unknown)?;
+    let actor = admit_actor(&state, &credential, request).map_err(Refusal::Denied)?;
+    request.extensions_mut().insert(Principal::Token(format!("account-{}", claims.bound.serviceaccount.uid)));
+    // Other requests end by themselves, and one that takes away its sender's rights must still be answered.
+    let may_last = request.method().is_safe() || request.headers().contains_key(header::UPGRADE);
+    if let Some(breaker) = request.extensions().get::<Breaker>().filter(|_| may_last) {
+        breaker.arm(&api.tokens.accounts.rights_ended(claims.bound, actor));
+    }
+    Ok(())
+}
+
+/// The outermost middleware of the TLS port. It confines the connections of pods to the Kubernetes API.
+pub async fn confine_pods(request: Request, next: Next) -> Response {
+    let is_allowed =
+        kubeobject::path::is_kubernetes(request.uri().path()) && !request.headers().contains_key(super::forwarded::HEADER);
+    if request.extensions().get::<Relayed>().is_none() || is_allowed {
+        return next.run(request).await;
+    }
+    let failure = kubeobject::Failure::new(kubeobject::Reason::NotFound, "this address serves only the Kubernetes API");
+    (StatusCode::NOT_FOUND, Json(failure.to_status())).into_response()
+}
+
 fn admit_bearer(api: &ApiState, bearer: Bearer, request: &mut Request) -> Result<()> {
     if let Some(owner) = bearer.session_owner()
         && let Some(open) = cluster::audit::current_request()
@@ -201,8 +235,8 @@ fn admit_bearer(api: &ApiState, bearer: Bearer, request: &mut Request) -> Result
     Ok(())
 }
 
-/// Returns the manager's certificate, which covers its name, the current addresses of all managers, loopback, and the addresses that tokens were
-/// created for.
+/// Returns the manager's certificate, which covers its name, the current addresses of all managers, loopback, the Service
+/// of the Kubernetes API, and the addresses that tokens were created for.
 pub fn certificate(
     name: Name,
     authority: std::sync::Arc<ClusterAuthority>,
@@ -214,7 +248,10 @@ pub fn certificate(
         let asked: std::collections::BTreeSet<&String> = asked.collect();
         let managers = cached.state.membership.members.keys().chain([&name]);
         let address = managers.filter_map(|name| cached.state.servers.get(name)).map(|server| server.address.to_string());
-        let own = [name.as_str(), "localhost", "127.0.0.1"].map(str::to_owned);
+        let own =
+            [name.as_str(), "localhost", "127.0.0.1", "kubernetes", "kubernetes.default", "kubernetes.default.svc", API_HOST];
+        let for_pods = cached.state.cluster.as_ref().map(|cluster| api_address(cluster.range).to_string());
+        let own = own.map(str::to_owned).into_iter().chain(for_pods);
         asked.into_iter().take(HOSTS_MAX).cloned().chain(address).chain(own).chain(cached.state.console.host.clone()).collect()
     })
 }

@@ -180,7 +180,11 @@ pub async fn record(State(recorder): State<Arc<Recorder>>, mut request: Request,
 pub async fn proceed(State(recorder): State<Arc<Recorder>>, mut request: Request, next: Next) -> Response {
     let Some(open) = audit::current_request() else { return next.run(request).await };
     // The empty list of a namespace in which the caller has no role counts as a refusal.
-    if request.extensions().get::<Actor>().is_some_and(|actor| actor.scope == NO_NAMESPACE && !actor.is_admin()) {
+    if request
+        .extensions()
+        .get::<Actor>()
+        .is_some_and(|actor| actor.scope == NO_NAMESPACE && !actor.is_admin() && actor.account().is_none())
+    {
         return next.run(request).await;
     }
     audit::mark_admitted();

@@ -39,6 +39,8 @@ pub struct Zone {
     /// The cluster's domain in lower case, without a trailing dot.
     domain: Arc<str>,
     range: Ipv4Net,
+    /// The records of the Kubernetes API, which every project resolves.
+    api: Arc<model::assignment::vservices::VserviceNames>,
     /// The name table, or `None` until the first one has been set.
     names: Option<Arc<NameTable>>,
     derived: Arc<Derived>,
@@ -107,6 +109,7 @@ impl Zone {
         Self {
             domain: domain.trim_end_matches('.').to_ascii_lowercase().into(),
             range,
+            api: Arc::new(vservices::api_records(range)),
             names: None,
             derived: Arc::default(),
             demand: Arc::default(),

@@ -9,7 +9,10 @@ use model::{
     assignment::vservices::VserviceNames,
     network::VSERVICE_DOMAIN,
     project::{PROJECT_NAME_MAX, ProjectId, fitting_name},
-    spec::NamedPort,
+    spec::{
+        NamedPort, Protocol,
+        service_account::{API_HOST, API_PORT, api_address},
+    },
 };
 use std::net::Ipv4Addr;
 
@@ -80,6 +83,12 @@ fn relative<'a>(name: &'a str, domain: &str) -> Option<&'a str> {
     name.strip_suffix(domain)?.strip_suffix('.')
 }
 
+/// Returns the records of the Service of the Kubernetes API.
+pub(super) fn api_records(range: ipnet::Ipv4Net) -> VserviceNames {
+    let ports = vec![NamedPort { name: "https".to_owned(), port: API_PORT, protocol: Protocol::Tcp }];
+    VserviceNames { address: Some(api_address(range)), ports, ..VserviceNames::default() }
+}
+
 impl Zone {
     /// Answers a query below `cluster.local`. Returns `None` for other names, and if the cluster does not use that domain.
     pub fn answer_vservice(&self, question: &Question<'_>, transport: Transport) -> Option<Verdict> {
@@ -110,7 +119,7 @@ impl Zone {
         if answer.reply.is_empty() {
             answer.reply.add_authority(Section::Authority, VSERVICE_DOMAIN);
         }
-        if self.is_isolated_from(&question.name) {
+        if self.is_isolated_from(&question.name) && self.find_vservice(&question.name).is_none() {
             let text = format!("other namespaces are isolated: {}", model::network::isolation::REMEDY);
             let data = [&[u8::try_from(text.len()).unwrap_or(u8::MAX)], text.as_bytes()].concat();
             answer.reply.add(Section::Additional, Owner::Name(VSERVICE_DOMAIN), kind::TXT, &data);
@@ -130,6 +139,13 @@ impl Zone {
 
     /// Finds the service that a full name belongs to, if the client may resolve it.
     fn find_vservice<'a>(&'a self, name: &'a str) -> Option<Found<'a>> {
+        self.find_stored(name).or_else(|| {
+            let below = if name == API_HOST { "" } else { relative(name, API_HOST)? };
+            Some(Found { service: &self.api, host: API_HOST, below })
+        })
+    }
+
+    fn find_stored<'a>(&'a self, name: &'a str) -> Option<Found<'a>> {
         let (rest, project) = relative(name, VSERVICE_DOMAIN)?.strip_suffix(".svc")?.rsplit_once('.')?;
         let (below, label) = rest.rsplit_once('.').unwrap_or(("", rest));
         let project = self.project_named(project).filter(|id| self.may_resolve(*id) && ProjectId::DEFAULT.owns(label))?;

@@ -12,7 +12,7 @@ use std::net::Ipv4Addr;
 use api::Span;
 use api::spec::{
     DnsOptions, HostEntry, HostNamespaces, InstanceName, JobDefinition, NameSuffix, NamedPort, NetworkMode, PodTemplate,
-    Protocol, PublishedPort, Restart, limits,
+    Protocol, PublishedPort, Restart, limits, service_account::ServiceAccount,
 };
 use kubeobject::{Failure, Kind};
 use serde_json::Value;
@@ -55,6 +55,10 @@ pub(super) fn compile(input: &Input<'_>, compiled: &mut Compiled) -> Result<JobD
         instance_name: Some(instance_name(&pod)),
         scratch: items(&spec["volumes"]).filter_map(volumes::scratch).collect(),
         volume_group: number(&spec["securityContext"]["fsGroup"]),
+        service_account: Some(ServiceAccount {
+            name: given(&spec["serviceAccountName"]).unwrap_or_else(|| "default".to_owned()),
+            automount: spec["automountServiceAccountToken"].as_bool(),
+        }),
         ..PodTemplate::new(first)
     };
     if let Some(host) = crate::ephemeral::host(input.document).filter(|_| input.kind == Kind::Pod) {

@@ -1,7 +1,9 @@
 //! Compiles volumes to scratch directories, bundle mounts, host directories and Roost's volumes.
 
 use api::Bytes;
-use api::spec::{BundleItem, BundleMount, BundleSource, ContainerTemplate, Mount, ScratchDirectory, Variable};
+use api::spec::{
+    BundleItem, BundleMount, BundleSource, ContainerTemplate, Mount, ScratchDirectory, Variable, service_account::TokenFile,
+};
 use kubeobject::{Failure, Kind};
 use serde_json::Value;
 
@@ -96,5 +98,10 @@ fn files(pod: &mut Pod<'_>, volume: &Value, at: &str) -> Result<BundleMount, Fai
         }
     }
     let (mode, group) = (number(&settings["defaultMode"]), number(&pod.spec["securityContext"]["fsGroup"]));
-    Ok(BundleMount { sources, mode, group, ..BundleMount::default() })
+    let tokens = items(&settings["sources"]).filter_map(|source| source.get("serviceAccountToken")).map(|token| TokenFile {
+        path: text(&token["path"]).to_owned(),
+        audience: text(&token["audience"]).to_owned(),
+        seconds: token["expirationSeconds"].as_u64().unwrap_or_default(),
+    });
+    Ok(BundleMount { sources, tokens: tokens.collect(), mode, group, ..BundleMount::default() })
 }

@@ -1,5 +1,6 @@
 //! Tests of the Kubernetes adapter.
 
+mod accounts;
 mod applications;
 mod client;
 mod kubectl;
@@ -9,3 +10,4 @@ mod previous_release;
 mod rolling_update;
 mod stacks;
 mod transcript;
+mod webhooks;

@@ -22,6 +22,23 @@ fn assert_all_restored(lab: &Lab, server: &str) {
     wait_for_content(lab, server, "web/1", "/run/secrets/word /web/file", "sesame-web\n");
 }
 
+const WIDGETS: &str = "example.com/v1/widgets";
+
+fn kubernetes(lab: &Lab, server: &str, path: &str, options: &str) -> String {
+    let curl = "curl -sS --fail-with-body --noproxy '*' --unix-socket /run/roost/api.sock -H content-type:application/yaml";
+    sh(lab, server, &format!("{curl} http://localhost/apis/{path} {options}")).stdout
+}
+
+/// Creates a custom resource, and returns its UID.
+fn add_widget(lab: &Lab) -> String {
+    let version = "{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}";
+    let spec = format!("group: example.com, scope: Cluster, names: {{kind: Widget, plural: widgets}}, versions: [{version}]");
+    let definition = format!("-d 'metadata: {{name: widgets.example.com}}\nspec: {{{spec}}}'");
+    kubernetes(lab, "s1", "apiextensions.k8s.io/v1/customresourcedefinitions", &definition);
+    let widget = kubernetes(lab, "s1", WIDGETS, "-d 'apiVersion: example.com/v1\nkind: Widget\nmetadata: {name: a}'");
+    serde_json::from_str::<serde_json::Value>(&widget).unwrap()["metadata"]["uid"].as_str().unwrap().to_owned()
+}
+
 #[test]
 fn a_cluster_is_restored_with_only_the_passphrase() {
     let lab = &Lab::with_tiny(2);
@@ -39,6 +56,7 @@ fn a_cluster_is_restored_with_only_the_passphrase() {
     crate::script(lab, "exec web/1", "echo web > /web/file");
     tree::fill(&volume_dir(lab, "s2", "tree"));
     let fixture = tree::describe(&volume_dir(lab, "s2", "tree"));
+    let widget = add_widget(lab);
     wait_for_volumes(lab, 4);
     assert!(ok(lab, &format!("backup add cluster --to {from}")).stderr.contains("checked two"));
     fails(lab, "backup restore cluster --only volume/same --as x", 2, "--from");
@@ -60,6 +78,7 @@ fn a_cluster_is_restored_with_only_the_passphrase() {
     assert!(out.stderr.contains("is now same.s2") && out.stderr.contains("two no longer publishes port 8080"));
     assert_eq!(tree::describe(&volume_dir(lab, "s2", "tree")), fixture);
     assert_eq!(run_on(lab, "s2", "server list -q").text(), "s1");
+    assert!(kubernetes(lab, "s2", WIDGETS, "").contains(&widget));
 }
 
 fn restore_lost_manager(lab: &Lab, from: &str) {

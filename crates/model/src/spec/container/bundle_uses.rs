@@ -1,9 +1,29 @@
 //! Lists and validates a template's uses of bundles.
 
 use super::bundles::{BundleMount, BundleRef, BundleSource, MOUNTS_MAX, Variable};
-use crate::spec::{ContainerTemplate, PodTemplate, limits};
+use crate::project::{PROJECT_NAME_MAX, fitting_name};
+use crate::spec::{
+    ContainerTemplate, PodTemplate, limits,
+    service_account::{AUTHORITY_CONFIG, TokenFile},
+};
 
 impl PodTemplate {
+    /// Whether the server itself fills this bundle with the cluster's CA, so that no stored config is read.
+    pub fn is_authority(&self, bundle: &BundleRef) -> bool {
+        let is_named = |name: &str| fitting_name(AUTHORITY_CONFIG, PROJECT_NAME_MAX).is_ok_and(|own| own.as_str() == name);
+        self.service_account.is_some() && matches!(bundle, BundleRef::Config(name) if is_named(name.local()))
+    }
+
+    /// Returns the bundles that are stored configs and secrets, with repetitions.
+    pub fn stored_bundles(&self) -> impl Iterator<Item = &BundleRef> {
+        self.bundles().filter(|bundle| !self.is_authority(bundle))
+    }
+
+    /// Returns the service account tokens in the bundle mounts, with repetitions.
+    pub fn token_files(&self) -> impl Iterator<Item = &TokenFile> {
+        self.containers.iter().flat_map(|container| &container.bundle_mounts).flat_map(|mount| &mount.tokens)
+    }
+
     /// Returns the bundles that the containers read, with repetitions.
     pub fn bundles(&self) -> impl Iterator<Item = &BundleRef> {
         self.containers.iter().flat_map(|container| {
@@ -32,6 +52,9 @@ impl ContainerTemplate {
     pub(crate) fn validate_bundles(&self) -> Vec<String> {
         let is_large = self.variables.len() > limits::ENV_ENTRIES || self.bundle_mounts.len() > MOUNTS_MAX;
         let size = is_large.then(|| format!("use at most {} variables and {MOUNTS_MAX} bundle mounts", limits::ENV_ENTRIES));
+        let tokens: usize = self.bundle_mounts.iter().map(|mount| mount.tokens.len()).sum();
+        let size =
+            size.or_else(|| (tokens > TokenFile::COUNT_MAX).then(|| format!("use at most {} tokens", TokenFile::COUNT_MAX)));
         let mounts = self.bundle_mounts.iter().filter_map(BundleMount::problem);
         let all = self.variables.iter().filter_map(Variable::problem).chain(mounts).chain(size);
         all.map(|why| format!("container {}: {why}", self.name)).collect()

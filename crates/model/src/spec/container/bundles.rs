@@ -7,7 +7,7 @@ use crate::{
     primitives::bundle::is_key,
     reader::content,
     resource::Kind,
-    spec::{InstanceFact, is_default, limits},
+    spec::{InstanceFact, is_default, limits, service_account::TokenFile},
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -128,6 +128,9 @@ pub struct BundleMount {
     /// The sources of the files. A later file replaces an earlier one with the same path.
     #[serde(default, skip_serializing_if = "is_default")]
     pub sources: Vec<BundleSource>,
+    /// The files with tokens of the pod's service account.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub tokens: Vec<TokenFile>,
     /// The permission bits of files that have none of their own, as a decimal number. Default: 420, which is 0644.
     #[serde(default, skip_serializing_if = "is_default")]
     pub mode: Option<u32>,
@@ -213,7 +216,8 @@ impl BundleMount {
             BundleSource::Text { path, mode, .. } | BundleSource::Fact { path, mode, .. } => of_file(path, *mode),
         };
         let own = mode_problem(self.mode).or_else(|| self.subpath.as_deref().and_then(path_problem));
-        own.or_else(|| self.sources.iter().find_map(of_source))
+        let of_token = |token: &TokenFile| path_problem(&token.path).or_else(|| token.problem());
+        own.or_else(|| self.sources.iter().find_map(of_source)).or_else(|| self.tokens.iter().find_map(of_token))
     }
 }
 

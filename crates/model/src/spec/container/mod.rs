@@ -9,6 +9,7 @@ mod image_uses;
 pub mod launch;
 pub mod lifecycle;
 pub mod logging;
+pub mod mounts;
 pub mod privileges;
 pub mod projected_files;
 pub mod resource_limits;

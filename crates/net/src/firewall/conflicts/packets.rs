@@ -5,6 +5,7 @@ use model::network::{
     network_type::NetworkType,
     wireguard,
 };
+use model::spec::service_account::{RELAY_PORT, api_address};
 use std::net::{IpAddr, Ipv4Addr};
 
 /// The number of additional networks that are checked. One rule normally covers them all.
@@ -84,6 +85,14 @@ pub fn needs(dataplane: &Dataplane, filters_bridges: bool, route: impl Fn(Ipv4Ad
         needs.extend(within.into_iter().chain([outbound]).map(|packet| Need { packet, remedy: remedy.clone() }));
         let packet = Packet::datagram(Some(bridge.name.clone()), pod.address, bridge.address, DNS_PORT);
         needs.push(Need { packet, remedy: format!("port {DNS_PORT} from {links}") });
+    }
+    if dataplane.routes.iter().any(|route| route.vip == Some(api_address(dataplane.range))) {
+        let bridge = &dataplane.bridge;
+        let packet = Packet::datagram(Some(bridge.name.clone()), first_pod(bridge).address, bridge.address, RELAY_PORT);
+        needs.push(Need {
+            packet: Packet { protocol: "tcp", ..packet },
+            remedy: format!("TCP port {RELAY_PORT} from {}", bridge.name),
+        });
     }
     needs.extend(dataplane.overlay.iter().flat_map(|overlay| between_servers(&dataplane.bridge, overlay, &route)));
     needs

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 /// Returns the ACME settings of each host name whose certificate comes from a CA. If several sites have the same host name, the
 /// latest request wins.
 pub fn acme_hosts(state: &ClusterState) -> BTreeMap<&str, &Acme> {
-    let fronts = state.records.all().flat_map(|record| record.spec.frontends());
+    let fronts = state.records.without_manifests().flat_map(|record| record.spec.frontends());
     let mut all: Vec<_> = fronts.filter_map(|front| front.host.zip(front.acme)).collect();
     all.sort_by_key(|(_, acme)| acme.attempt);
     all.into_iter().collect()

@@ -52,7 +52,7 @@ impl Manifests {
             stage_jobs(txn, id.project())?;
             Claim::find(snapshot, &id.name).is_some_and(|claim| claim.has_slot_volume() || !is_unused(&state, &claim))
         };
-        if waits {
+        if waits || id.is_held(&state) {
             txn.note(format!("delete {} once it is not in use", id.object()));
             return Ok(());
         }

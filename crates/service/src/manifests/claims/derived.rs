@@ -18,7 +18,7 @@ pub(super) fn stage_as(txn: &mut Transaction, id: &ManifestId, identity: FormerI
         take(&mut document, "/metadata", key);
     }
     let document = Arc::new(document);
-    id.stage(txn, Manifest { document, confidential: None, revisions: Vec::new(), waiting: None, by_administrator: false })?;
+    id.stage(txn, Manifest { document, ..Manifest::default() })?;
     txn.edit_metadata(&id.object(), |metadata| identity.mark(metadata))
 }
 

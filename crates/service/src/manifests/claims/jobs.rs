@@ -5,7 +5,7 @@ use crate::manifests::{own::own_job, stored::ManifestId};
 use api::{
     ClusterState, Result,
     plan::{Home, JobPlan},
-    project::{ProjectId, ProjectScope},
+    project::ProjectId,
     resource,
     spec::{ClaimedVolumes, JobSpec},
     volume::anonymous::Slot,
@@ -33,7 +33,7 @@ impl<'a> User<'a> {
     }
 
     pub fn all(state: &'a ClusterState, project: ProjectId) -> Vec<Self> {
-        let records = state.records.in_scope(resource::Kind::Manifest, ProjectScope::One(project));
+        let records = resource::Manifest::built_in(state, project);
         let ids = records.filter_map(|record| ManifestId::of_record(state, &record.name));
         ids.filter(|id| id.kind.pod_template().is_some()).filter_map(|id| Self::of(state, id)).collect()
     }

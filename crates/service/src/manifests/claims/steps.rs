@@ -72,10 +72,11 @@ fn steps(state: &ClusterState, project: ProjectId) -> (Vec<Step>, bool) {
         template.used_slots().into_iter().map(|number| template.slot(number)).filter(claims::TemplateSlot::may_be_derived)
     });
     steps.extend(derived.map(|slot| Step::Retain(slot.own_volume())));
+    let is_held = |id: Result<ManifestId>| id.is_ok_and(|id| id.is_held(state));
     for claim in &stored {
         if claim.persistent_volume.is_none() && keeps_data(snapshot, claim) {
             steps.push(Step::Retain(claim.volume.clone()));
-        } else if claim.is_terminating && is_unused(state, claim) {
+        } else if claim.is_terminating && is_unused(state, claim) && !is_held(claim_id(project, &claim.name)) {
             let volume = Some(claim.volume.clone()).filter(|_| claim.has_slot_volume() && !keeps_data(snapshot, claim));
             steps.push(Step::End(claim.name.clone(), volume));
         } else if !claim.is_bound && !claim.is_terminating && claims::choose_volume(snapshot, claim).is_some() {
@@ -94,7 +95,10 @@ fn steps(state: &ClusterState, project: ProjectId) -> (Vec<Step>, bool) {
     }
     for volume in PersistentVolume::all(snapshot).filter(|_| project.is_default()) {
         let data = reclaimed(volume);
-        if data.is_some() || (volume.is_terminating() && volume.phase() != Phase::Bound) {
+        if is_held(volume_id(volume.name())) {
+            // This only marks it as deleted. Its data stays until the last finalizer is gone.
+            steps.extend(data.filter(|_| !volume.is_terminating()).map(|_| Step::RemoveVolume(volume.name().to_owned(), None)));
+        } else if data.is_some() || (volume.is_terminating() && volume.phase() != Phase::Bound) {
             steps.push(Step::RemoveVolume(volume.name().to_owned(), data));
         }
     }

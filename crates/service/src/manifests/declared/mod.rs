@@ -8,6 +8,7 @@ use super::{
     access::{KAPP_ORIGINAL, LAST_APPLIED},
     claims::BOUND_BY_CONTROLLER,
     errors::api_error,
+    lifecycle::{added_by_controllers, edit_list},
     own::own_job,
     pull::PullSecrets,
     revisions::REVISION,
@@ -96,7 +97,15 @@ fn digest_key(image: &str) -> String {
 
 /// Removes the metadata that servers and clients maintain.
 fn remove_maintained(document: &mut Value) {
-    for key in ["uid", "creationTimestamp", "resourceVersion", "generation", "managedFields"] {
+    for key in [
+        "uid",
+        "creationTimestamp",
+        "resourceVersion",
+        "generation",
+        "managedFields",
+        "deletionTimestamp",
+        "deletionGracePeriodSeconds",
+    ] {
         take(document, "/metadata", key);
     }
     for key in [LAST_APPLIED, KAPP_ORIGINAL, REVISION] {
@@ -147,11 +156,16 @@ fn is_autoscaled(state: &ClusterState, id: &ManifestId) -> bool {
 /// Returns the spec with which a stack lists a stored manifest. Only with `keys` does it have a Secret's data, a Service's address
 /// and the digests of images.
 pub(crate) fn listed(state: &ClusterState, object: &ObjectRef, keys: Option<&Keys>) -> Option<Value> {
-    let id = identify(state, object)?;
+    let id = identify(state, object).filter(|id| !id.kind.needs_kubernetes_client())?;
     let manifest = id.manifest(state)?;
     let (mut document, job) = (Value::clone(&manifest.document), job_of(state, object).filter(|_| manifest.waiting.is_none()));
     remove_maintained(&mut document);
     take(&mut document, "/metadata", "namespace");
+    take(&mut document, "", "status");
+    for key in ["finalizers", "ownerReferences"] {
+        let added = added_by_controllers(&manifest.document, key);
+        edit_list(&mut document, key, |all| all.retain(|entry| !added.contains(&entry)));
+    }
     if is_autoscaled(state, &id) {
         take(&mut document, "/spec", "replicas");
     } else if id.kind.is_scalable() {

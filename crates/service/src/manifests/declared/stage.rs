@@ -5,17 +5,22 @@ use crate::manifests::{
     Manifests,
     claims::{BOUND_BY_CONTROLLER, stage_stored},
     errors::api_error,
+    lifecycle::added_by_controllers,
     own::own_write,
     revisions::REVISION,
     staging::{Admitted, Staging},
     stored::{set, take},
+    webhooks::{Review, has_refused},
     write::authorise,
 };
 use admit::manifests::is_released;
 use api::{ClusterState, Result, volume::Volume};
 use cluster::Transaction;
 use kubemap::compile::CompiledJob;
-use kubeobject::{Kind, write::Change};
+use kubeobject::{
+    Kind,
+    write::{Change, Write},
+};
 use serde_json::Value;
 
 /// The annotation by which `kubectl rollout restart` changes a pod template.
@@ -51,19 +56,29 @@ impl Declared {
         for (path, _) in kept.into_iter().filter(|(_, is_kept)| *is_kept) {
             set(&mut document, path, path.iter().fold(current, |value, key| &value[*key]).clone());
         }
+        for key in ["finalizers", "ownerReferences"] {
+            let declared = self.document["metadata"][key].as_array().map_or(&[][..], Vec::as_slice);
+            let added = added_by_controllers(current, key).into_iter().filter(|entry| !declared.contains(entry));
+            let all = Vec::from_iter(declared.iter().chain(added).cloned());
+            set(&mut document, &["metadata", key], Some(all).filter(|all| all.len() > declared.len()).into());
+        }
         document
     }
 
-    fn admit<'a>(&self, state: &ClusterState, document: Value, current: Option<&'a Value>) -> Result<Admitted<'a>> {
-        let (id, change) = (&self.id, if current.is_some() { Change::Replace(document) } else { Change::Create(document) });
-        let document = id.written(state, own_write(id.kind.preferred(), id, change), current).map_err(api_error)?.document;
-        Admitted::new(state, id, document, current).map_err(api_error)
+    fn write(&self, document: Value, exists: bool) -> Write {
+        own_write(self.id.kind.preferred(), &self.id, if exists { Change::Replace(document) } else { Change::Create(document) })
+    }
+
+    fn admit<'a>(&self, txn: &mut Transaction, document: Value, current: Option<&'a Value>) -> Result<Admitted<'a>> {
+        let write = self.write(document, current.is_some());
+        let document = Review::new(txn, &self.id, current).written(txn, write).map_err(api_error)?.document;
+        Admitted::new(&txn.state(), &self.id, document, current).map_err(api_error)
     }
 
     /// Admits an earlier document as a new object, because it differs in an immutable field or its address is no longer free.
-    fn admit_anew<'a>(&self, state: &ClusterState, mut document: Value, current: Option<&'a Value>) -> Result<Admitted<'a>> {
+    fn admit_anew<'a>(&self, txn: &mut Transaction, mut document: Value, current: Option<&'a Value>) -> Result<Admitted<'a>> {
         remove_address(&mut document);
-        let mut admitted = self.admit(state, document, None)?;
+        let mut admitted = self.admit(txn, document, None)?;
         let generation = current.and_then(|current| current["metadata"]["generation"].as_u64());
         set(&mut admitted.document, &["metadata", "generation"], generation.map(|number| number + 1).into());
         Ok(Admitted { current, ..admitted })
@@ -92,7 +107,8 @@ impl Manifests {
         let state = self.cluster.state();
         let current = self.current(&state, &declared.id)?;
         // The transaction reports a claim that is not valid.
-        let admitted = declared.admit(&state, declared.document.clone(), current.as_ref()).ok();
+        let written = declared.id.written(&state, declared.write(declared.document.clone(), current.is_some()), current.as_ref());
+        let admitted = written.and_then(|written| Admitted::new(&state, &declared.id, written.document, current.as_ref())).ok();
         let asked = admitted.and_then(|admitted| admitted.objects.compiled.volume);
         let Some(asked) = asked.filter(|asked| !is_released(&state, &asked.name) && asked.storage.source.is_none()) else {
             return Ok(None);
@@ -107,15 +123,24 @@ impl Manifests {
         let state = txn.state();
         let (before, current) = (id.manifest(&state), self.current(&state, id)?);
         let wanted = declared.completed(&state, current.as_ref().unwrap_or(&Value::Null), how.restores);
-        let mut admitted = match declared.admit(&state, wanted.clone(), current.as_ref()) {
+        let first_line = txn.summary().len();
+        let mut admitted = match declared.admit(txn, wanted.clone(), current.as_ref()) {
+            Err(error) if has_refused() => return Err(error),
             Err(error) if how.restores && id.kind == Kind::PersistentVolumeClaim && before.is_some() => {
                 return Ok(vec![format!("it stays as it is: {}", error.message)]);
             }
-            Err(_) if how.restores => declared.admit_anew(&state, wanted, current.as_ref())?,
+            Err(_) if how.restores && current.as_ref().is_some_and(kubemap::finalizers::is_terminating) => {
+                return Ok(vec!["it has been deleted, and waits for its finalizers".to_owned()]);
+            }
+            Err(_) if how.restores => declared.admit_anew(txn, wanted, current.as_ref())?,
             admitted => admitted?,
         };
         admitted.objects.compiled.job.iter_mut().for_each(|job| declared.pin_images(&state, job));
-        let mut warnings = self.stage_admitted(txn, admitted, Some(how))?;
+        if current.as_ref() != Some(&admitted.document) {
+            Review::new(txn, id, current.as_ref()).validate(txn, &admitted.document).map_err(api_error)?;
+        }
+        let mut warnings = Vec::from_iter(txn.summary().iter().skip(first_line).map(api::view::SummaryLine::message));
+        warnings.extend(self.stage_admitted(txn, admitted, Some(how))?);
         if before.is_none() && declared.is_secret_without_data() {
             warnings.push("it is created without data".to_owned());
         }

@@ -49,7 +49,8 @@ impl Stacks {
         let mut change = Change::new(Owner::None, &options, Purpose::Apply);
         self.prepare(actor, &mut change, items.to_vec(), dry_run).await?;
         let _blocker = self.images.block_pruning().await;
-        self.cluster.transact(actor, dry_run, |txn| self.stage_items(txn, &change).map(drop)).await
+        let stage = |txn: &mut cluster::Transaction| crate::manifests::in_batch(|| self.stage_items(txn, &change)).map(drop);
+        self.resources.manifests.with_webhooks(|| self.cluster.transact(actor, dry_run, stage)).await
     }
 }
 

@@ -89,7 +89,11 @@ impl Action {
         let is_read = matches!(self.verb.as_str(), "get" | "list");
         let roles: &[&str] = match self.parts() {
             (plural, _) if plural.starts_with("selfsubject") => return true,
-            (_, "exec" | "attach" | "portforward" | "eviction") => &ROLES[1..],
+            (_, "exec" | "attach" | "portforward" | "eviction" | "proxy") => &ROLES[1..],
+            (plural, _) if is_read && plural.ends_with("webhookconfigurations") => &["auditor"],
+            ("priorityclasses" | "apiservices" | "certificatesigningrequests" | "volumeattachments", _) if is_read => {
+                &["auditor"]
+            }
             ("secrets" | "configmaps", _) => &ROLES[2..],
             ("persistentvolumes" | "clusterroles" | "clusterrolebindings", _) if is_read => &["auditor"],
             (_, "log") => &ROLES,
@@ -97,7 +101,7 @@ impl Action {
             (_, "scale") => &ROLES[1..],
             (_, "ephemeralcontainers") => &ROLES[2..],
             ("pods", "") if self.verb == "delete" => &ROLES[1..],
-            (_, "") if self.is_namespaced => &ROLES[2..],
+            (_, "" | "status" | "token") if self.is_namespaced => &ROLES[2..],
             _ => &[],
         };
         role == "admin" || roles.contains(&role)
@@ -113,6 +117,8 @@ impl Action {
             verb => ("GET", verb == "list"),
         };
         let scope = if self.is_namespaced { format!("/namespaces/{namespace}") } else { String::new() };
+        // A proxy without a path answers with a redirect.
+        let subresource = subresource.replace("proxy", "proxy/page");
         let object = if is_collection { String::new() } else { format!("/absent/{subresource}") };
         let path = format!("{}{scope}/{plural}{}?dryRun=All", self.base, object.trim_end_matches('/'));
         send(client, method, &path, &if method == "POST" { named("absent") } else { Value::Null })

@@ -85,3 +85,13 @@ pub fn nodes(lab: &Lab, app: &str) -> Vec<String> {
     all.sort();
     all
 }
+
+/// Removes a field from a stored manifest, as if an earlier release had written it.
+pub fn forget_field(lab: &Lab, record: &str, field: &str) {
+    let key = format!("{}manifest/{record}", api::cluster::store_key::RESOURCES);
+    let mut stored: Value = lab.cluster.store.get(&key).unwrap();
+    stored["spec"].as_object_mut().unwrap().remove(field).unwrap();
+    stored["generation"] = json!(stored["generation"].as_u64().unwrap() + 1);
+    block_on(lab.cluster.store.write(store::Commit::new().put(key, stored.to_string()))).unwrap();
+    advance(Duration::from_secs(1));
+}

@@ -13,35 +13,35 @@ fn map(name: &str, tier: &str) -> Value {
     json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "labels": {"tier": tier}}, "data": {"a": "1"}})
 }
 
-fn metadata<'a>(object: &'a Value, key: &str) -> &'a str {
+pub fn metadata<'a>(object: &'a Value, key: &str) -> &'a str {
     object["metadata"][key].as_str().unwrap_or_default()
 }
 
-fn names(list: &Value) -> String {
+pub fn names(list: &Value) -> String {
     list["items"].as_array().unwrap().iter().map(|item| metadata(item, "name")).collect()
 }
 
-async fn create(cluster: &Cluster, path: &str, object: Value) -> Value {
+pub async fn create(cluster: &Cluster, path: &str, object: Value) -> Value {
     cluster.send(Method::POST, path, object).await.unwrap()
 }
 
-async fn delete(cluster: &Cluster, path: &str) {
+pub async fn delete(cluster: &Cluster, path: &str) {
     cluster.send(Method::DELETE, path, json!({})).await.unwrap();
 }
 
 /// Returns the `Status` of a request that fails.
-async fn refusal(cluster: &Cluster, method: Method, path: &str, body: &Value) -> Value {
+pub async fn refusal(cluster: &Cluster, method: Method, path: &str, body: &Value) -> Value {
     let (code, text) = cluster.root.relay(method, path, body.to_string().into()).await.unwrap();
     let status: Value = serde_json::from_slice(&text).unwrap();
     assert_eq!(status["code"], code.as_u16(), "{path}: {status}");
     status
 }
 
-async fn watch(cluster: &Cluster, path: &str, query: &str) -> Lines<Value> {
+pub async fn watch(cluster: &Cluster, path: &str, query: &str) -> Lines<Value> {
     cluster.root.get_lines(&format!("{path}?watch=true&timeoutSeconds=50&{query}")).await.unwrap()
 }
 
-async fn expect(events: &mut Lines<Value>, verb: &str, name: &str) -> Value {
+pub async fn expect(events: &mut Lines<Value>, verb: &str, name: &str) -> Value {
     let event = events.next().await.unwrap().unwrap();
     assert_eq!((event["type"].as_str(), metadata(&event["object"], "name")), (Some(verb), name), "{event}");
     event["object"].clone()
@@ -60,6 +60,21 @@ fn only_a_real_change_gives_a_new_version() {
         let mut patched = cluster.root.lines::<Value>(Method::PATCH, &path, Some(patch.into()), &headers).await.unwrap();
         assert_eq!(patched.next().await.unwrap().unwrap()["data"]["a"], "2");
         assert_eq!(refusal(cluster, Method::PUT, &path, &first).await["reason"], "Conflict");
+    });
+}
+
+#[test]
+fn a_json_patch_can_test_the_version() {
+    sim::test(1, async |cluster| {
+        let (first, path) = (create(cluster, MAPS, map("a", "web")).await, format!("{MAPS}/a"));
+        let test = json!({"op": "test", "path": "/metadata/resourceVersion", "value": metadata(&first, "resourceVersion")});
+        let headers = [("content-type", "application/json-patch+json".to_owned())];
+        for (value, is_current) in [("2", true), ("3", false)] {
+            let patch = json!([test, {"op": "add", "path": "/data/a", "value": value}]).to_string();
+            let answer = cluster.root.lines::<Value>(Method::PATCH, &path, Some(patch.into()), &headers).await;
+            assert_eq!(answer.is_ok(), is_current);
+            assert_eq!(cluster.get(&path).await.unwrap()["data"]["a"], "2");
+        }
     });
 }
 
@@ -174,7 +189,9 @@ fn every_refusal_is_a_status() {
         ] {
             assert_eq!(refusal(cluster, method, &format!("{MAPS}{rest}"), &body).await["code"], code, "{rest}");
         }
+        let api_service = "/apis/apiregistration.k8s.io/v1/apiservices/v1.example.com";
+        assert_eq!(refusal(cluster, Method::DELETE, api_service, &json!({})).await["code"], 404);
         let custom = refusal(cluster, Method::GET, "/apis/example.com/v1/widgets", &body).await;
-        assert!(custom["message"].as_str().unwrap().contains("no custom resources"), "{custom}");
+        assert!(custom["message"].as_str().unwrap().contains("kubectl api-resources"), "{custom}");
     });
 }

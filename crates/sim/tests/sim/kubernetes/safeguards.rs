@@ -42,11 +42,13 @@ fn a_finalizer_keeps_an_object_and_its_namespace() {
         kept["metadata"]["finalizers"] = json!(["kubernetes.io/pvc-protection", "example.org/keep"]);
         expect(lab, 201, (Method::POST, claims), &kept);
         for path in [own.as_str(), "/api/v1/namespaces/shop"] {
-            assert!(expect(lab, 403, (Method::DELETE, path), &json!({})).contains("finalizer example.org/keep"));
+            assert!(expect(lab, 200, (Method::DELETE, path), &json!({})).contains("example.org/keep"));
         }
+        settle();
         kept["metadata"]["finalizers"] = json!(["kubernetes.io/pvc-protection"]);
         expect(lab, 200, (Method::PUT, &own), &kept);
-        expect(lab, 200, (Method::DELETE, &own), &json!({}));
+        settle();
+        expect(lab, 404, (Method::DELETE, "/api/v1/namespaces/shop"), &json!({}));
     });
 }
 

@@ -225,3 +225,20 @@ fn a_server_that_the_backup_lacks_keeps_its_containers() {
         late.power_off();
     });
 }
+
+#[test]
+fn a_restored_kubernetes_object_no_longer_depends_on_its_node() {
+    use crate::commands::harness::{block_on, up};
+    up(1, |lab| {
+        for (kind, name, path) in [("Node", "s1", "/api/v1/nodes/s1"), ("Namespace", "default", "/api/v1/namespaces/default")] {
+            let uid = &block_on(lab.cluster.get(path)).unwrap()["metadata"]["uid"];
+            let owners = serde_json::json!([{"apiVersion": "v1", "kind": kind, "name": name, "uid": uid}]);
+            let map = serde_json::json!({"metadata": {"name": name, "ownerReferences": owners}});
+            block_on(lab.cluster.send(http::Method::POST, "/api/v1/namespaces/default/configmaps", map)).unwrap();
+        }
+        let entries = restored_entries(&block_on(back_up(&lab.cluster)), Span(0));
+        let following = entries.iter().filter(|entry| String::from_utf8_lossy(&entry.value).contains("follows_owners"));
+        let keys = Vec::from_iter(following.filter_map(|entry| entry.key.strip_prefix(store_key::RESOURCES)));
+        assert_eq!(keys, ["manifest/configmap-default"]);
+    });
+}

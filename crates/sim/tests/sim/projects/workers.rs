@@ -36,7 +36,7 @@ fn client(from: &Server, to: &Server, port: u16) -> Client {
 
 async fn status(client: &Client, method: &str, route: &str) -> StatusCode {
     // These handlers read the instance from the body before they refuse.
-    let body = if [AGENT_TOKEN_PATH, AGENT_SIGN_IN_PATH].contains(&route) {
+    let body = if [AGENT_TOKEN_PATH, AGENT_SIGN_IN_PATH, api::spec::service_account::AGENT_TOKENS_PATH].contains(&route) {
         json!({ "instance": InstanceId(1), "audience": "roost-api", "site": "example.com", "token": "none" }).to_string()
     } else {
         String::new()

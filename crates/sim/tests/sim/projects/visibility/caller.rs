@@ -6,7 +6,7 @@ use crate::{
     projects::workloads::exchange,
 };
 use api::{cluster::console::SOCKET_NAME, path::REGISTRY_PORT};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::time::Duration;
 use wire::client::Client;
 
@@ -57,9 +57,25 @@ pub struct Caller {
     console: Client,
 }
 
+/// Creates a service account and returns its token. The one named `bound-account` has every right in its namespace.
+fn account_token(lab: &Lab, project: &str, name: &str) -> String {
+    let create = |base: &str, rest: &str, body: Value| -> Value {
+        block_on(lab.cluster.root.send(http::Method::POST, &format!("/{base}/v1/namespaces/{project}/{rest}"), &body)).unwrap()
+    };
+    create("api", "serviceaccounts", json!({"metadata": {"name": name}}));
+    if name == "bound-account" {
+        let (role, subject) =
+            (json!({"kind": "ClusterRole", "name": "cluster-admin"}), json!({"kind": "ServiceAccount", "name": name}));
+        let binding = json!({"metadata": {"name": name}, "roleRef": role, "subjects": [subject]});
+        create("apis/rbac.authorization.k8s.io", "rolebindings", binding);
+    }
+    create("api", &format!("serviceaccounts/{name}/token"), json!({"spec": {}}))["status"]["token"].as_str().unwrap().to_owned()
+}
+
 impl Caller {
     pub fn new(lab: &Lab, project: &'static str, role: &'static str) -> Self {
         let flags = match role {
+            "account" | "bound-account" => return Self::with_token(lab, project, role, account_token(lab, project, role)),
             "admin" | "read" | "metrics" => format!("--role {role}"),
             "deploy" => format!("--project {project} --role deploy:{}-job", mark(project)),
             "stack" => format!("--project {project} --stack {}-stack", mark(project)),
@@ -70,8 +86,11 @@ impl Caller {
                 format!("--user {project}-{role}")
             }
         };
+        Self::with_token(lab, project, role, ok(lab, &format!("token create {flags}")).text().to_owned())
+    }
 
-        let (token, server) = (ok(lab, &format!("token create {flags}")).text().to_owned(), lab.server("s1"));
+    fn with_token(lab: &Lab, project: &'static str, role: &'static str, token: String) -> Self {
+        let server = lab.server("s1");
         let (registry, console) = block_on(async {
             let registry = Client::tls((server.machine.address, REGISTRY_PORT).into(), server.role.identity()).unwrap();
             (registry, Client::unix(server.layout.run().join(SOCKET_NAME)))

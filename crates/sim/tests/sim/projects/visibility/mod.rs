@@ -19,6 +19,8 @@ use std::collections::BTreeSet;
 fn expected(caller: &Caller, api: Api) -> Vec<String> {
     let (own, log, value) = (mark(caller.project), LOG.to_owned(), VALUE.to_owned());
     match (caller.role, api) {
+        ("bound-account", Api::Kubernetes) => vec![own, log, value],
+        ("account" | "bound-account", _) => Vec::new(),
         ("deployer" | "owner", Api::Registry | Api::Discovery) => vec![own, value],
         ("deployer" | "owner", _) => vec![own, log, value],
         (_, Api::Discovery) => Vec::new(),
@@ -40,6 +42,10 @@ fn leaks(caller: &Caller, requests: &[Request]) -> Vec<String> {
     let stems = [own.clone(), other.replacen("zq", "zx", 1)];
     let mut requests = Vec::from_iter(requests.iter().flat_map(|request| stems.iter().map(|stem| request.naming(stem))));
     requests.dedup();
+    // The other APIs refuse an account's token before they look at the route, and repeated refusals are slowed down.
+    if role.ends_with("account") {
+        requests.dedup_by(|next, kept| next.api != Api::Kubernetes && next.api == kept.api);
+    }
     let (mut seen, mut found) = (BTreeSet::new(), Vec::new());
     for request in &requests {
         let (status, mut text) = caller.send(request);
@@ -49,12 +55,13 @@ fn leaks(caller: &Caller, requests: &[Request]) -> Vec<String> {
             text = text.replace(asked, "");
         }
         for (mark, at) in marks.iter().filter_map(|mark| Some((mark, text.find(mark.as_str())?))) {
-            if !path.contains(mark.as_str()) && !body.contains(mark.as_str()) {
+            let is_echo = path.contains(mark.as_str()) || body.contains(mark.as_str());
+            if !is_echo {
                 seen.insert((*api, mark.clone()));
             }
             // The refusal of a change says that another project holds a port or an address.
             let is_conflict = mark == Name::MASKED && status >= 400 && body.len() > "{}".len();
-            if *mark != own && !is_conflict && !expected(caller, *api).contains(mark) {
+            if (*mark != own || role == "account" && !is_echo) && !is_conflict && !expected(caller, *api).contains(mark) {
                 let around = String::from_utf8_lossy(&text.as_bytes()[at.saturating_sub(110)..text.len().min(at + 30)]);
                 found.push(format!("{role} of {project}: {method} {path} shows {mark}: {around:?}"));
             }
@@ -104,8 +111,8 @@ fn each_role_in_a_project_sees_only_its_marks() {
 }
 
 #[test]
-fn auditors_and_pipelines_see_only_their_marks() {
-    assert_no_leaks("shop", &["auditor", "deploy", "stack"]);
+fn auditors_pipelines_and_service_accounts_see_only_their_marks() {
+    assert_no_leaks("shop", &["auditor", "deploy", "stack", "account", "bound-account"]);
 }
 
 #[test]

@@ -147,7 +147,16 @@ impl Planter<'_> {
             json!({"name": "main", "image": "tiny", "command": ["/bin/sleep", "%"], "env": [{"name": "A", "value": "%"}]});
         let (labels, pod) = (json!({"app": "@"}), json!({"containers": [container]}));
         let deployment = json!({"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod}});
+        let schema = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
+        let spec = json!({
+            "group": "example.com", "scope": "Namespaced", "names": {"plural": "widgets", "kind": "Widget"},
+            "versions": [{"name": "v1", "served": true, "storage": true, "schema": schema}],
+        });
+        let definition = json!({"metadata": {"name": "widgets.example.com"}, "spec": spec});
+        // The second project finds that the definition exists.
+        let _ = self.send("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", &definition);
         for (base, kind, field, content) in [
+            ("/apis/example.com/v1", "widget", "spec", json!({"a": "%"})),
             ("/api/v1", "pod", "spec", pod),
             ("/api/v1", "configmap", "data", json!({"a": "%"})),
             ("/apis/apps/v1", "deployment", "spec", deployment),
