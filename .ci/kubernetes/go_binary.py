@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 # Values of Go's reflect.Kind.
-KINDS = {1: "bool", 5: "int32", 6: "int64", 8: "byte", 21: "map", 22: "pointer", 23: "slice", 24: "string", 25: "struct"}
+KINDS = {1: "bool", 5: "int32", 6: "int64", 8: "byte", 14: "float64", 21: "map", 22: "pointer", 23: "slice", 24: "string", 25: "struct"}
 # Offsets within the types of Go's package internal/abi.
 FLAGS, KIND, NAME, ELEMENT, MAP_VALUE, FIELDS, PACKAGE = 20, 23, 40, 48, 56, 56, 80
 IS_NAMED, HAS_TAG, FIELD_SIZE = 4, 2, 24
@@ -77,7 +77,7 @@ class Binary:
     def name(self, at: int) -> str:
         """Returns a struct's name with its package, as protobuf spells it: k8s.io.api.core.v1.Pod."""
         package, name = (self.text(self.types + self.integer(at + part, 4) + 1)[0] for part in (PACKAGE, NAME))
-        return f"{package.replace('/', '.')}.{name.partition('.')[2]}"
+        return f"{package.replace('/', '.').replace('-', '_')}.{name.partition('.')[2]}"
 
     def structs(self) -> dict[str, int]:
         linked = (self.types + offset for offset in self.links)

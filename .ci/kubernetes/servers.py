@@ -16,7 +16,8 @@ from typing import Any
 
 START_SECONDS = 120
 # The controllers for nodes are left out, because the control plane has no kubelet.
-CONTROLLERS = ("deployment", "replicaset", "statefulset", "garbagecollector", "persistentvolume-binder", "pvc-protection", "pv-protection")
+CONTROLLERS = ["deployment", "replicaset", "statefulset", "garbagecollector", "persistentvolume-binder", "pvc-protection", "pv-protection"]
+CONTROLLERS += ["clusterrole-aggregation"]
 Json = dict[str, Any]
 
 
@@ -26,12 +27,18 @@ class Server:
         self.tls = ssl.create_default_context(cadata=authority)
 
     def send(self, method: str, path: str, body: object = None, content_type: str = "application/json") -> tuple[int, Json]:
-        headers = {"Authorization": f"Bearer {self.token}", "Content-Type": content_type, "User-Agent": "test"}
+        return self.exchange(method, path, body, {"Content-Type": content_type})[:2]
+
+    def exchange(self, method: str, path: str, body: object, headers: dict[str, str]) -> tuple[int, Json, list[str]]:
+        """Returns the status, the body and the warnings."""
+        headers = {"Authorization": f"Bearer {self.token}", "Content-Type": "application/json", "User-Agent": "test", **headers}
         with contextlib.closing(http.client.HTTPSConnection(self.address, context=self.tls, timeout=60)) as connection:
-            connection.request(method, path, None if body is None else json.dumps(body), headers)
+            # The comment keeps a server from reading YAML as JSON.
+            prefix = "# YAML\n" if headers["Content-Type"] == "application/yaml" else ""
+            connection.request(method, path, None if body is None else prefix + json.dumps(body), headers)
             response = connection.getresponse()
             text = response.read().decode()
-        return response.status, json.loads(text) if text.startswith("{") else {"message": text}
+        return response.status, json.loads(text) if text.startswith("{") else {"message": text}, response.headers.get_all("Warning", [])
 
     def items(self, path: str) -> list[Json]:
         return list(self.send("GET", path)[1]["items"])
@@ -70,6 +77,7 @@ def start_kubernetes(stack: contextlib.ExitStack, tools: Path, logs: Path, contr
         secure_port=address.split(":")[1],
         endpoint_reconciler_type="none",
         service_cluster_ip_range="10.96.0.0/16",
+        authorization_mode="RBAC",
         token_auth_file=work / "tokens",
         tls_cert_file=certificate,
         tls_private_key_file=key,
