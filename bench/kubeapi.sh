@@ -2,6 +2,7 @@
 # Roost's Kubernetes API beside kube-apiserver, its controller manager and etcd: the time to list PODS [10000] running pods as JSON
 # and as a Table, and the resident memory without and with the pods. Times are medians of ROUNDS [7] requests without compression or
 # paging. IDLE [15] is the number of seconds before idle memory is read.
+# It then lists CUSTOM [10000] custom resources.
 #
 # Roost's pods run on hollow servers. Kubernetes then gets copies of those nodes and pods, with their status.
 #
@@ -9,7 +10,7 @@
 # root and the packages of packages.txt.
 set -euo pipefail
 bench=$(dirname "$0")
-export TIMEOUT=${TIMEOUT:-180} PODS=${PODS:-10000} ROUNDS=${ROUNDS:-7} IDLE=${IDLE:-15}
+export TIMEOUT=${TIMEOUT:-180} PODS=${PODS:-10000} CUSTOM=${CUSTOM:-10000} ROUNDS=${ROUNDS:-7} IDLE=${IDLE:-15}
 # shellcheck source=bench/common.sh
 source "$bench/common.sh"
 
@@ -43,5 +44,7 @@ for form in JSON Table; do
     report "$form of $PODS pods, ms" "$form.seconds" 0.001 0.5
     report "$form of $PODS pods, MB" "$form.bytes" 1e6
 done
+report "JSON of $CUSTOM custom resources, ms" custom.seconds 0.001 1
+report "Creating them, s" custom.creation 1
 report "Idle memory with the API in use, MiB" idle 1024 0.2
 report "Memory with $PODS pods, MiB" loaded 1024 0.2

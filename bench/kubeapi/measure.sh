@@ -59,3 +59,33 @@ measure_lists() {
     time_list "$1.Table" 'application/json;as=Table;v=v1;g=meta.k8s.io' '.rows[].cells[2]'
     resident "${@:2}" >"$RESULTS/$1.loaded"
 }
+
+# measure_custom <system>: creates $CUSTOM custom resources over one connection, and lists them.
+measure_custom() {
+    local round began widgets=/apis/example.com/v1/namespaces/default/widgets
+    kube /apis/apiextensions.k8s.io/v1/customresourcedefinitions --output /dev/null --header 'Content-Type: application/yaml' --data-binary @- <<YAML
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: widgets.example.com}
+spec:
+  group: example.com
+  scope: Namespaced
+  names: {kind: Widget, plural: widgets}
+  versions:
+    - name: v1
+      served: true
+      storage: true
+      schema: {openAPIV3Schema: {type: object, properties: {spec: {type: object, additionalProperties: {type: string}}}}}
+YAML
+    await "the definition" kube "$widgets" --output /dev/null
+    began=$SECONDS
+    # Both servers ignore the parameter n, which makes curl repeat the request. A generated name can exist already.
+    kube "$widgets?n=[1-$CUSTOM]" --retry 5 --retry-all-errors --header 'Content-Type: application/json' --data \
+        '{"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"generateName": "w-", "labels": {"app": "bench"}},
+          "spec": {"colour": "green", "host": "shop.example.com", "schedule": "17 2 * * *", "size": "10Gi"}}' >/dev/null
+    echo $((SECONDS - began)) >"$RESULTS/$1.custom.creation"
+    (($(kube "$widgets" | jq '.items | length') == CUSTOM)) || die "$1 does not have $CUSTOM custom resources"
+    for ((round = 0; round < ROUNDS; round++)); do
+        kube "$widgets" --output /dev/null --write-out '%{time_total}\n'
+    done | median >"$RESULTS/$1.custom.seconds"
+}

@@ -25,4 +25,5 @@ measure_idle kubernetes "${started[@]}"
 say "copying $PODS pods"
 copy /api/v1/namespaces/default/pods
 measure_lists kubernetes "${started[@]}"
+measure_custom kubernetes
 kill -0 "${started[controllers]}" || die "the controller manager has ended"

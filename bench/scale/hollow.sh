@@ -267,6 +267,7 @@ kubeapi() {
     await "running instances" counts old "$PODS"
     await "healthy instances" confirms roost_job_instances_healthy "$PODS"
     measure_lists roost "$manager"
+    measure_custom roost
     kube /api/v1/nodes >"$RESULTS/nodes.json"
     kube /api/v1/pods >"$RESULTS/pods.json"
 }
