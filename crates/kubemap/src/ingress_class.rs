@@ -46,7 +46,7 @@ pub fn is_foreign(state: &ClusterState, ingress: &Manifest) -> bool {
     decide(state, &ingress.document, Some(ingress)) == Some(true)
 }
 
-/// Returns a warning if the class does not tell who serves a stored Ingress.
+/// Returns a warning if the class does not tell which controller serves a stored Ingress.
 pub fn warning(state: &ClusterState, ingress: &Manifest) -> Option<String> {
     let class = name(&ingress.document)?;
     match (ingress.foreign_class, has_other_controller(state, &ingress.document)) {

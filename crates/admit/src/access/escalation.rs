@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 /// The API groups of the objects that can give root on a server.
 const ROOT_GROUPS: [&str; 6] = ["", "*", "apps", "batch", "extensions", rbac::GROUP];
-/// The fields that decide which objects a webhook gets, and who answers.
+/// The fields that decide which objects a webhook gets, and which server answers.
 const WEBHOOK_REACH: [&str; 5] =
     ["/rules", "/clientConfig/url", "/clientConfig/service", "/namespaceSelector", "/objectSelector"];
 
@@ -103,7 +103,7 @@ impl ObjectChange<'_> {
         Err(self.forbidden(&format!("user {user:?} is attempting to grant RBAC permissions not currently held: {right}")))
     }
 
-    /// Charts have a program set the CA bundle and the failure policy, which needs no permission.
+    /// Checks new and redirected webhooks. A change of only the CA bundle or the failure policy passes, because charts need it.
     fn check_webhooks(&self) -> Result<()> {
         for webhook in items(&self.document["webhooks"]) {
             let is_same = |old: &Value| WEBHOOK_REACH.iter().all(|field| old.pointer(field) == webhook.pointer(field));

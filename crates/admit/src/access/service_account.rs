@@ -1,4 +1,4 @@
-//! Service accounts as actors, and who may act as one.
+//! Service accounts as actors, and which callers may act as one.
 //!
 //! An account has no role of its own. For a request that its bindings allow, it has the role of a deployer, so quotas and the
 //! permission for root apply to it as they do to people.
