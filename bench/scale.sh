@@ -11,7 +11,7 @@
 #
 # All parts but `real` use hollow servers, one for every PER_SERVER [200] instances and PER_PROCESS [1000] in a process. ROUNDS [5] is
 # how often `rate` is repeated, and a quarter of the number of changes. TIMEOUT [900] limits each step, in seconds. The script fails if
-# a healthy server is declared lost.
+# a healthy server is declared lost, or if the restart stops an instance.
 #
 # ROOST and HOLLOW name release builds of roost and roost-hollow. Needs root and the packages of packages.txt.
 set -euo pipefail

@@ -75,6 +75,7 @@ part_files() {
         write_files many 1000
         timed "$driver: copy after 0.1 % changed" next_round 3d
         timed "$driver: the same by $peer" "peer_$driver" second first
+        timed "$driver: snapshot after 0.1 % changed" "$ROOST" volume snapshot many
         quiet "$ROOST" volume delete many peer
         rm -rf "$work/rsync"
     done

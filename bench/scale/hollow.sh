@@ -25,7 +25,8 @@ prepare_machine() {
     mount --bind "$work/lib" /var/lib
     # The agents have their own sparse file system that never flushes, so that their ledgers do not delay the manager's commits.
     truncate --size 128G "$work/disk"
-    mkfs.ext4 -q -E lazy_itable_init,lazy_journal_init,nodiscard "$work/disk"
+    # Small files stay in their inodes. A block for each of a million pods would fill 8 GiB of the page cache.
+    mkfs.ext4 -q -I 512 -O inline_data -E lazy_itable_init,lazy_journal_init,nodiscard "$work/disk"
     mount -o loop,noatime,nobarrier,noauto_da_alloc,noinit_itable "$work/disk" "$work/servers"
     make_image
 }
@@ -74,12 +75,19 @@ memories() { echo "manager $(($(memory VmRSS "$manager") / 1024)) MiB, hollow se
 
 # --- observing -------------------------------------------------------------------------------------------------------------
 
-# counts <key> <number>: whether the hollow servers count so many servers, or pods of a program. The manager is not asked.
-counts() {
-    local file key count sum=0
+# add_up <key>: sets $sum to the hollow servers' count of servers, of stops, or of the pods of a program. The manager is not asked.
+add_up() {
+    local file key count
+    sum=0
     for file in /run/census/*.txt; do
         while read -r key count; do [[ $key != "$1" ]] || sum=$((sum + count)); done <"$file"
     done
+}
+
+# counts <key> <number>: whether that count is the number.
+counts() {
+    local sum
+    add_up "$1"
     progress="($sum, not $2)"
     ((sum == $2))
 }
@@ -161,16 +169,25 @@ pause_manager() {
     echo "the manager paused for $PAUSE s: $(declared_lost 1 "$servers") servers declared lost"
 }
 
-# restart_manager <instances in the cluster>: all agents connect at once.
+# restart_manager <instances in the cluster>: all agents connect at once. Stops are counted from the start of the cluster until
+# every agent has followed the new manager's assignment for IDLE seconds.
 restart_manager() {
-    local began
+    local began reported sum
     kill "$manager"
     wait "$manager"
     began=$(now)
     start manager "$ROOST" manager
     manager=$!
     await "healthy instances" confirms roost_job_instances_healthy "$1"
-    echo "the manager restarted: all reports after $(seconds_since "$began") s, $(declared_lost 1 "$servers") servers declared lost"
+    reported=$(seconds_since "$began")
+    await "live servers" confirms roost_server_up "$servers"
+    await "new assignments" confirms roost_servers_following "$servers"
+    began=$(seconds_since "$began")
+    sleep "$IDLE"
+    add_up stopped
+    echo "the manager restarted: all reports after $reported s, all assignments after $began s," \
+        "$(declared_lost 1 "$servers") servers declared lost, $sum instances stopped; $(memories)"
+    if ((sum > 0)) || ! counts old "$1"; then die "instances were stopped or replaced"; fi
 }
 
 # lose_servers <instances in the cluster>. Killing the agents is not enough, because a refused connection shows a live machine.
@@ -242,6 +259,7 @@ large() {
     commands
     if ((PAUSE > 0)); then pause_manager; fi
     if ((${RESTART:-0})); then restart_manager "$1"; fi
+    (($(declared_lost 1 "$servers") == 0)) || die "$(declared_lost 1 "$servers") healthy servers were declared lost"
     if ((LOSE > 0)); then lose_servers "$1"; fi
 }
 

@@ -1,6 +1,6 @@
 //! Operations on a restic repository. Read-only operations take no lock, so they work on a read-only or full disk.
 
-use crate::{Progress, error_context, restic::Restic};
+use crate::{error_context, restic::Restic};
 use model::{
     Bytes, Error, Result,
     backup::{Location, ResticSnapshot, session::Access},
@@ -21,7 +21,7 @@ pub struct Repository {
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum Message {
-    Status { bytes_done: u64, total_bytes: u64 },
+    Status { bytes_done: u64 },
     Summary { snapshot_id: String },
 }
 
@@ -100,19 +100,17 @@ impl Repository {
     }
 
     /// Saves the scratch directory. Returns the snapshot's short id. restic reads only the files that differ from the snapshot
-    /// `parent` in inode, size, mtime or ctime.
-    pub(crate) fn save(&self, host: &str, tags: &[String], parent: Option<&str>, progress: Progress<'_>) -> Result<String> {
+    /// `parent` in inode, size, mtime or ctime. `progress` gets the size of the files that are done.
+    pub(crate) fn save(&self, host: &str, tags: &[String], parent: Option<&str>, progress: &dyn Fn(Bytes)) -> Result<String> {
         let (mut id, failure) = (None::<String>, self.failure("write to"));
         let mut each = |line: &[u8]| match serde_json::from_slice(line) {
-            Ok(Message::Status { bytes_done, total_bytes }) => {
-                progress(format!("saving: {} of {}", Bytes(bytes_done), Bytes(total_bytes)));
-            }
+            Ok(Message::Status { bytes_done }) => progress(Bytes(bytes_done)),
             Ok(Message::Summary { snapshot_id }) => id = Some(snapshot_id.chars().take(8).collect()),
             Err(_) => {}
         };
         let base = parent.map_or_else(|| "--force".to_owned(), |parent| format!("--parent={parent}"));
         // Each tag is an argument of its own, because the kernel limits the length of one argument.
-        let flags = tags.iter().flat_map(|tag| ["--tag", tag.as_str()]);
+        let flags = tags.iter().flat_map(|tag| ["--tag", tag.as_str()]).chain(self.can_skip_scan().then_some("--no-scan"));
         let arguments: Vec<_> = ["backup", "--json", &base, "--host", host].into_iter().chain(flags).chain(["."]).collect();
         let saved = self.run_with_lock(&arguments, &failure, &mut each);
         match (saved, id) {
@@ -126,6 +124,11 @@ impl Repository {
             (Err(error), Some(partial)) => self.forget(&[partial]).and(Err(error)),
             (saved, id) => saved.and(id.ok_or_else(|| Error::failed(failure))),
         }
+    }
+
+    /// Whether restic can omit the scan with which it estimates the total size. Version 0.14 cannot.
+    fn can_skip_scan(&self) -> bool {
+        self.restic.output(&["backup", "--help"], "").is_ok_and(|help| String::from_utf8_lossy(&help).contains("--no-scan "))
     }
 
     pub(crate) fn check(&self) -> Result<()> {

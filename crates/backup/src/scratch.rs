@@ -10,7 +10,7 @@ use crate::{
 use model::{
     Bytes, Error, FORMAT_VERSION, Result,
     backup::{
-        ResticSnapshot, VolumeStats,
+        Point, ResticSnapshot, VolumeStats,
         contents::{self, Contents, ManagerState, STATE},
         session::{Access, DATA, Files, Merged},
     },
@@ -60,7 +60,9 @@ pub struct Scratch {
     /// The manifests that are known before the data is saved, by saved path.
     pub(crate) manifests: BTreeMap<String, Manifest>,
     /// The repository's snapshots when the session last listed them.
-    pub(crate) listed: Vec<ResticSnapshot>,
+    listed: Option<Vec<ResticSnapshot>>,
+    /// The snapshot that the session has saved since, with its short id, if it is a whole restore point.
+    saved: Option<ResticSnapshot>,
 }
 
 impl Scratch {
@@ -73,8 +75,19 @@ impl Scratch {
             data,
             births: BTreeMap::new(),
             manifests: BTreeMap::new(),
-            listed: Vec::new(),
+            listed: None,
+            saved: None,
         })
+    }
+
+    /// Lists the repository's snapshots. Each run of restic spends about half a second on deriving its key, so the list that
+    /// follows a save is made from the previous one, unless other servers have saved parts of the restore point.
+    pub(crate) fn list(&mut self) -> Result<&[ResticSnapshot]> {
+        let listed = match self.listed.take().zip(self.saved.take()) {
+            Some((before, saved)) => before.into_iter().chain([saved]).collect(),
+            None => self.repository.list()?,
+        };
+        Ok(self.listed.insert(listed).as_slice())
     }
 
     /// Returns the path of an item in the scratch directory. Fails if the item would point outside it.
@@ -103,7 +116,8 @@ impl Scratch {
         if let Some(gone) = contents.volumes.iter().find(|name| !items.contains_key(&contents::volume(name))) {
             return Err(Error::not_found(format!("volume {gone} has vanished")));
         }
-        tags.push(ResticSnapshot::tag("size", items.values().map(|manifest| manifest.bytes).sum::<u64>()));
+        let size = items.values().map(|manifest| manifest.bytes).sum::<u64>();
+        tags.push(ResticSnapshot::tag("size", size));
         let index = Index { format: FORMAT_VERSION, contents, items, snapshot: String::new() };
         let mut volumes = index.stats();
         for volume in &mut volumes {
@@ -116,7 +130,12 @@ impl Scratch {
         // restic skips a file whose inode, size and times are those in the parent. If the file system counts only whole seconds,
         // a file that two runs wrote could pass that test.
         let has_exact_times = self.data.metadata().is_ok_and(|stat| stat.ctime_nsec() != 0);
-        self.repository.save(host, &tags, parent(&self.listed, host, &tags).filter(|_| has_exact_times), progress)
+        let parent = self.listed.as_ref().filter(|_| has_exact_times).and_then(|listed| parent(listed, host, &tags));
+        let report = |done: Bytes| progress(format!("saving: {} of {}", Bytes(done.0.min(size)), Bytes(size)));
+        let id = self.repository.save(host, &tags, parent, &report)?;
+        let is_whole = tags.contains(&Point::closing_tag(1));
+        self.saved = is_whole.then(|| ResticSnapshot { id: id.clone(), hostname: host.to_owned(), tags });
+        Ok(id)
     }
 
     fn take_manifests(&mut self) -> io::Result<BTreeMap<String, Manifest>> {

@@ -63,7 +63,7 @@ impl Worker {
         let Self { scratch, copies, index } = self;
         match task {
             Task::Create => encode_result(scratch.repository.create()),
-            Task::List => encode_result(scratch.repository.list().inspect(|listed| scratch.listed.clone_from(listed))),
+            Task::List => encode_result(scratch.list()),
             Task::Copy(trees) => {
                 copies.finish(scratch)?;
                 let (started, has_converged) = Copies::start(scratch, &trees)?;

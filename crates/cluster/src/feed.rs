@@ -9,7 +9,11 @@ use api::{
     cluster::store_key,
     object::{ChangeSet, ChangeType, ObjectChange, ObjectMeta, ObjectRef},
 };
-use std::{collections::VecDeque, sync::Arc};
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+};
 use store::{Event, Revision};
 use tokio::sync::watch;
 
@@ -30,23 +34,55 @@ struct Log {
     last_change: Revision,
 }
 
+/// The value of [`store_key::LAST_CHANGE`]. Earlier releases ignore a value that is not a string.
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+pub(crate) enum Actors {
+    One(String),
+    /// The paths of the objects that each actor has changed.
+    Several(BTreeMap<String, Vec<String>>),
+}
+
+impl Actors {
+    pub(crate) fn new(paths: BTreeMap<String, Vec<String>>) -> Self {
+        match paths.keys().next() {
+            Some(only) if paths.len() == 1 => Self::One(only.clone()),
+            _ => Self::Several(paths),
+        }
+    }
+
+    fn of(&self, path: &str) -> Option<&String> {
+        match self {
+            Self::One(actor) => Some(actor),
+            Self::Several(all) => all.iter().find(|(_, paths)| paths.iter().any(|own| own == path)).map(|(actor, _)| actor),
+        }
+    }
+}
+
+/// Returns a line of the feed. If all its changes name the same actor, the line names it instead.
+pub fn change_set(revision: Revision, mut actor: Option<String>, mut changes: Vec<ObjectChange>) -> ChangeSet {
+    if actor.is_none() && changes.iter().all(|change| change.actor == changes[0].actor) {
+        changes.iter_mut().for_each(|change| actor = change.actor.take());
+    }
+    ChangeSet { revision, actor, changes }
+}
+
 /// The part of a store event that the feed needs.
 pub(crate) enum Touched {
     /// The whole store was read, so individual commits may have been missed.
     Everything,
-    Objects {
-        objects: Vec<ObjectRef>,
-        actor: Option<String>,
-    },
+    /// The changed objects, each with its actor.
+    Objects(Vec<(ObjectRef, Option<String>)>),
 }
 
 impl Touched {
     pub(crate) fn by(event: &Event) -> Self {
         let Event::Changed { puts, deletes, .. } = event else { return Self::Everything };
         let paths = puts.iter().map(|entry| &entry.key).chain(deletes).filter_map(|key| key.strip_prefix(store_key::METADATA));
-        let actor = puts.iter().find(|entry| entry.key == store_key::LAST_CHANGE);
-        let actor = actor.and_then(|entry| decode(&entry.key, &entry.value).ok());
-        Self::Objects { objects: paths.filter_map(ObjectRef::of_path).collect(), actor }
+        let actors = puts.iter().find(|entry| entry.key == store_key::LAST_CHANGE);
+        let actors = actors.and_then(|entry| decode::<Actors>(&entry.key, &entry.value).ok());
+        let actor_of = |path| actors.as_ref()?.of(path).cloned();
+        Self::Objects(paths.filter_map(|path| Some((ObjectRef::of_path(path)?, actor_of(path)))).collect())
     }
 }
 
@@ -65,9 +101,12 @@ impl Feed {
                 // No object has changed since `last_change`, so a watcher that had got that far can resume, even from an earlier
                 // manager.
                 Touched::Everything if has_missed => (log.commits, log.bytes, log.floor) = (VecDeque::new(), 0, last_change),
-                Touched::Objects { objects, actor } if !objects.is_empty() => {
-                    let changes = objects.iter().flat_map(|object| changes(object, before, &after.state)).collect();
-                    log.push(ChangeSet { revision, actor, changes });
+                Touched::Objects(objects) if !objects.is_empty() => {
+                    let changes = objects
+                        .iter()
+                        .flat_map(|(object, actor)| changes(object, actor.as_ref(), before, &after.state))
+                        .collect();
+                    log.push(change_set(revision, None, changes));
                 }
                 _ => return false,
             }
@@ -117,9 +156,9 @@ fn size(metadata: &ObjectMeta) -> usize {
 }
 
 /// Returns what a commit did to one object. An object that was replaced by another of its name is deleted and then created.
-fn changes(object: &ObjectRef, before: &ClusterState, after: &ClusterState) -> Vec<ObjectChange> {
+fn changes(object: &ObjectRef, actor: Option<&String>, before: &ClusterState, after: &ClusterState) -> Vec<ObjectChange> {
     let stored = |state: &ClusterState| state.metadata.get(&object.path()).and_then(|_| state.metadata_of(object));
-    let change = |change, metadata| ObjectChange { change, metadata };
+    let change = |change, metadata| ObjectChange { change, metadata, actor: actor.cloned() };
     match (stored(before), stored(after)) {
         (Some(old), Some(new)) if old.uid == new.uid => vec![change(ChangeType::Updated, new)],
         (old, new) => {

@@ -75,6 +75,11 @@ pub(crate) fn encoded_record(server: &Name, epoch: u64) -> api::Result<bytes::By
 }
 
 impl Leader {
+    /// Whether an assignment with this generation is one of this leader's.
+    pub fn has_issued(&self, generation: u64) -> bool {
+        generation / GENERATIONS_PER_EPOCH == self.next.load(Ordering::Relaxed) / GENERATIONS_PER_EPOCH
+    }
+
     /// Returns the value for a manager that only reads. Its guard holds in no store that has had a leader.
     pub(crate) fn none() -> Self {
         Self { revision: 0, next: Arc::default() }

@@ -30,7 +30,7 @@ pub use codec::DecodeError;
 pub use events::{Events, Subject};
 pub use plans::PlansCommitted;
 pub use store::{Entry, MAX_COMMIT_BYTES, MAX_VALUE, MAX_WRITES, MemberChange, Write};
-pub use transaction::{Stored, Transaction};
+pub use transaction::{PausedTransactions, Stored, Transaction};
 
 use admit::Actor;
 use api::{
@@ -101,10 +101,10 @@ struct Shared {
     events: Arc<Events>,
     audit: audit::Log,
     feed: Feed,
-    /// Queues this manager's transactions, so that they do not waste attempts on each other. Correctness rests on the guards.
-    queue: Mutex<()>,
-    /// Held by the planner while it commits, and by a transaction that has lost to the planner several times.
-    planner_gate: Mutex<()>,
+    queue: Mutex<transaction::Queue>,
+    /// Held by the planner while it commits, and by a group of transactions from its first read to its commit. They take turns, so
+    /// that neither wastes commits. Correctness rests on the guards.
+    planner_gate: Arc<Mutex<()>>,
     scope: Scope,
     mode: Mode,
     /// This leader's entry in the store's history.
@@ -161,7 +161,7 @@ impl Cluster {
             audit: audit::Log::new(config.events.parent().map(PathBuf::from).unwrap_or_default()),
             feed: Feed::default(),
             queue: Mutex::default(),
-            planner_gate: Mutex::default(),
+            planner_gate: Arc::default(),
             scope: scope.clone(),
             mode,
             own_term: OnceLock::new(),

@@ -19,10 +19,15 @@ pub struct Cost {
     is_large: bool,
 }
 
+/// Whether the cluster is so large that loops have to limit their share of the processors.
+pub fn is_large(state: &ClusterState) -> bool {
+    state.last_index.count() >= MANY_INSTANCES || state.servers.len() >= MANY_SERVERS
+}
+
 /// Runs a computation on the cluster state. In a large cluster, the other tasks of this thread are first handed to another one.
 pub fn compute<T>(state: &ClusterState, work: impl FnOnce() -> T) -> (T, Cost) {
     let begun = base::env::instant();
-    let is_large = state.last_index.count() >= MANY_INSTANCES || state.servers.len() >= MANY_SERVERS;
+    let is_large = is_large(state);
     let may_hand_over = || Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread);
     let result = if is_large && may_hand_over() { tokio::task::block_in_place(work) } else { work() };
     (result, Cost { took: base::env::instant().saturating_duration_since(begun), is_large })

@@ -27,7 +27,11 @@ fn require_ok<T>(result: crate::Result<T>, what: &str) -> Result<T, String> {
 /// Checks that a pod can be prepared, started, frozen, stopped, restarted and removed. `pod` must keep running until it is
 /// stopped.
 pub fn runtime(runtime: &dyn Runtime, pod: &PodRun) -> Verdict {
-    let find = || require_ok(runtime.observe(), "observe").map(|all| all.into_iter().find(|status| status.id == pod.id));
+    let find = || {
+        let listed = require_ok(runtime.observe(), "observe")?.into_iter().find(|status| status.id == pod.id);
+        let single = require_ok(runtime.observe_pod(pod.id), "observe_pod")?;
+        require(single == listed, "one pod is observed as it is among all").map(|()| listed)
+    };
     require(find()?.is_none(), "a pod that was never made is not observed")?;
     require_ok(runtime.remove(pod.id), "remove of nothing")?;
     let made = require_ok(runtime.prepare(pod), "prepare")?;

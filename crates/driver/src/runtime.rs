@@ -361,8 +361,11 @@ pub trait Runtime: Adjust + Send + Sync {
     fn exec(&self, id: InstanceId, request: &ExecRequest) -> Result<ExecHandle>;
 }
 
-/// The part of [`Runtime`] that creates or changes a pod without starting or stopping it as a whole.
+/// The part of [`Runtime`] that reads, creates or changes a pod without starting or stopping it as a whole.
 pub trait Adjust {
+    /// Like [`Runtime::observe`], for one pod. Returns `None` if the runtime does not have it.
+    fn observe_pod(&self, id: InstanceId) -> Result<Option<PodStatus>>;
+
     /// Creates the files of a pod that has never run, so that they can be read and changed. The pod then appears stopped, without
     /// an exit code. An existing pod is left alone.
     fn prepare(&self, pod: &PodRun) -> Result<PodStatus>;

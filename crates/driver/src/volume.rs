@@ -103,6 +103,13 @@ pub trait SnapshotStreams {
 
 /// Copies a directory tree that may be in use. The steps can be repeated to catch up with changes to the source.
 pub trait Copier: Send {
+    /// Declares, before the first step, that the target is a new snapshot. It may then share files with an `earlier` snapshot
+    /// of the same source, so nothing may ever write to either. The driver may keep a file beside each.
+    fn mark_as_snapshot(&mut self, _earlier: Option<&Path>) {}
+
+    /// Declares that only complete rounds of a volume transfer change the source, so that its changes are easier to find.
+    fn mark_source_as_received(&mut self) {}
+
     /// Copies as much as possible while the source is still being written to. This step is optional.
     fn prepare(&mut self) -> io::Result<()>;
 

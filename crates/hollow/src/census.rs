@@ -1,7 +1,8 @@
 //! Counts what runs in this process, and keeps the counts in a file. Reading the file costs the manager nothing.
 //!
 //! Each line has a key and a number. The key `servers` counts the agents that have applied an assignment, and `resolving` those
-//! that have resolved a name. Every other key is a program, and counts the pods that run it.
+//! that have resolved a name. `stopped` counts every stop of a running pod. Every other key is a program, and counts the pods
+//! that run it.
 
 use base::{supervise::Signal, sync::IgnorePoison as _};
 use std::{

@@ -80,6 +80,7 @@ impl Runtime for HollowRuntime {
         self.update(id, |pod| {
             if let Some(program) = pod.program.take() {
                 self.census.add(&program, -1);
+                self.census.add("stopped", 1);
             }
         })
     }
@@ -105,6 +106,10 @@ impl Runtime for HollowRuntime {
 }
 
 impl Adjust for HollowRuntime {
+    fn observe_pod(&self, id: InstanceId) -> Result<Option<PodStatus>> {
+        Ok(self.pods.lock().ignore_poison().get(&id).map(|pod| pod.status(id)))
+    }
+
     fn prepare(&self, run: &PodRun) -> Result<PodStatus> {
         self.update(run.id, |_| {})
     }

@@ -16,13 +16,20 @@ fn hollow_servers_run_jobs_through_a_paused_manager_and_the_loss_of_servers() {
         ("JOBS", "2"),
         ("LOSE", "2"),
         ("PAUSE", "2"),
+        ("RESTART", "1"),
         ("IDLE", "0"),
         ("TIMEOUT", "60"),
     ]);
     let output = script.output().unwrap();
     let (figures, progress) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success(), "{figures}{progress}");
-    for expected in ["60 instances on 6 servers", "paused for 2 s: 0 servers", "2 servers lost at once", "0 other servers"] {
+    for expected in [
+        "60 instances on 6 servers",
+        "paused for 2 s: 0 servers",
+        " 0 instances stopped",
+        "2 servers lost at once",
+        "0 other servers",
+    ] {
         assert!(figures.contains(expected), "{figures}");
     }
 }

@@ -11,8 +11,8 @@
 //! 82; and files in its own directory. It enables sysctls where needed (`net.ipv4.ip_forward`) and never disables them. For IPv6
 //! routes between servers, it adds two addresses with Roost's prefixes to the server's own interface.
 //!
-//! *Namespaces:* [`KernelNetwork::new`] opens its sockets in the calling thread's network namespace, and they stay there. `nft`
-//! and `/proc/sys` use the namespace of whichever thread makes a call, so always call from threads in that same namespace.
+//! *Namespaces:* [`KernelNetwork::new`] opens its sockets in the calling thread's network namespace, and they stay there. `nft`,
+//! `/proc/sys` and a pod's removal use the namespace of the calling thread, so always call from threads in that same namespace.
 
 mod bgp;
 mod build_network;
@@ -391,7 +391,9 @@ impl driver::Network for KernelNetwork {
     fn remove_pod(&self, id: InstanceId) -> driver::Result<()> {
         self.redirects().remove(id);
         let former = self.pod_links().remove(&id);
-        Ok(self.pods().remove(id, former.as_ref())?)
+        // Deleting a link waits for the kernel's RCU callbacks. On the shared socket, all other pods would wait too.
+        let netlink = Netlink::open()?;
+        Ok(Pods { netlink: &netlink, ..self.pods() }.remove(id, former.as_ref())?)
     }
 
     fn observe_pods(&self) -> driver::Result<Vec<InstanceId>> {

@@ -4,6 +4,9 @@ use service::{Services, alerts::Observer};
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(15);
+/// In a large cluster, the interval grows by this many times the duration of an evaluation, up to [`MAX_REST`].
+const REST_FACTOR: u32 = 50;
+const MAX_REST: Duration = Duration::from_secs(45);
 
 pub fn start(all: &Services) {
     let (cluster, alerts, webhooks) = (all.cluster.clone(), all.alerts.clone(), all.webhooks.clone());
@@ -15,9 +18,13 @@ pub fn start(all: &Services) {
         loop {
             tokio::time::sleep(INTERVAL).await;
             let observed = observer.observe(&cluster.state()).await;
+            let begun = base::env::timer();
             match alerts.evaluate(observed, &explainer).await {
                 Ok(all) => webhooks.publish_alerts(all),
                 Err(error) => tracing::warn!(%error, "cannot evaluate the alerts"),
+            }
+            if cluster::pacing::is_large(&cluster.state()) {
+                tokio::time::sleep((begun.elapsed() * REST_FACTOR).min(MAX_REST)).await;
             }
         }
     });

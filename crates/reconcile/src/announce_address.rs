@@ -14,6 +14,9 @@ const PERIOD: Duration = Duration::from_secs(3);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// In a cluster of up to this many servers, a new leader tells all of them at once. In a larger one, they find it themselves.
 const MAX_TOLD_AT_START: usize = 256;
+/// How many servers are told at once. Many may be silent because the manager is behind, and each costs it a handshake.
+const BATCH: usize = MAX_TOLD_AT_START;
+const BATCH_PAUSE: Duration = Duration::from_secs(1);
 
 /// Starts the task that announces the manager's address until shutdown.
 pub fn start(scope: &Scope, cluster: &Cluster, agents: &Agents, servers: &Servers) {
@@ -34,11 +37,20 @@ async fn announce(cluster: &Cluster, agents: &Agents, servers: &Servers, to: &[L
     let state = cluster.state();
     let silent =
         state.servers.values().filter(|server| server.name != *cluster.server() && to.contains(&state.liveness(&server.name)));
-    let calls = silent.filter(|server| server.accepts_inbound()).map(|server| async {
-        let client = agents.client(server)?.with_timeout(REQUEST_TIMEOUT);
-        client.post::<_, IgnoredAny>(path::MANAGER, &here).await
-    });
-    for error in join_all(calls).await.into_iter().filter_map(Result::err) {
-        tracing::debug!(%error, "cannot announce the manager's address to a silent server");
+    let silent: Vec<_> = silent.filter(|server| server.accepts_inbound()).collect();
+    for (number, batch) in silent.chunks(BATCH).enumerate() {
+        if number > 0 {
+            tokio::time::sleep(BATCH_PAUSE).await;
+        }
+        let (current, mut calls) = (cluster.state(), Vec::new());
+        for server in batch.iter().filter(|server| to.contains(&current.liveness(&server.name))) {
+            calls.push(async {
+                let client = agents.client(server)?.with_timeout(REQUEST_TIMEOUT);
+                client.post::<_, IgnoredAny>(path::MANAGER, &here).await
+            });
+        }
+        for error in join_all(calls).await.into_iter().filter_map(Result::err) {
+            tracing::debug!(%error, "cannot announce the manager's address to a silent server");
+        }
     }
 }

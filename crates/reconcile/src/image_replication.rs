@@ -18,7 +18,8 @@ use tokio::time::Instant;
 
 /// The longest time between two passes.
 const PERIOD: Duration = Duration::from_secs(10);
-/// The minimum time between two passes, because the cluster state changes often.
+/// The minimum time between two passes, because the cluster state changes often. A pass examines every server, so it also
+/// waits at least a millisecond for each.
 const MIN_INTERVAL: Duration = Duration::from_millis(200);
 /// The delay before a failed copy is retried.
 const RETRY_DELAY: Duration = Duration::from_secs(30);
@@ -33,7 +34,7 @@ pub fn start(scope: &Scope, cluster: &Cluster, images: &Images) {
     let failed = FailedCopies::default();
     scope.component("copies", async move {
         base::reconcile::run(cluster.changed(), PERIOD, || async {
-            tokio::time::sleep(MIN_INTERVAL).await;
+            tokio::time::sleep(MIN_INTERVAL.max(Duration::from_millis(cluster.state().servers.len() as u64))).await;
             copy_missing(&cluster, &images, &failed).await
         })
         .await

@@ -42,6 +42,7 @@ fn measure(count: u64, parent_dir: &Path) -> Result<(), Box<dyn Error>> {
         run_dir: dir.join("run"),
         state_dir: dir.join("state"),
         log_dir: dir.join("log"),
+        volatile: false,
         cgroup_parent: format!("roost-latency-{}", std::process::id()),
         shim: vec![std::env::current_exe()?.into(), "shim".into()],
     };

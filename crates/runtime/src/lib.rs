@@ -44,6 +44,9 @@ pub struct Options {
     pub log_dir: PathBuf,
     /// The parent cgroup of all pod cgroups. Usually `roost`.
     pub cgroup_parent: String,
+    /// Whether the writable layers of application containers ignore requests to sync. Such a layer cannot be mounted again, so
+    /// this suits only pods that run once and are discarded after a crash.
+    pub volatile: bool,
     /// The program and leading arguments that run [`shim::main`], such as `["/usr/bin/roost", "shim"]`.
     pub shim: Vec<OsString>,
 }

@@ -65,6 +65,10 @@ impl Runtime for Oci {
 }
 
 impl Adjust for Oci {
+    fn observe_pod(&self, id: InstanceId) -> driver::Result<Option<PodStatus>> {
+        Ok(self.engine.observe_pod(id))
+    }
+
     fn prepare(&self, pod: &PodRun) -> driver::Result<PodStatus> {
         Ok(self.engine.prepare(pod)?)
     }

@@ -22,6 +22,9 @@ pub struct ShimTask {
     pub paths: PodPaths,
     /// The parent of the pod's cgroup, without a leading slash.
     pub cgroup_parent: String,
+    /// See [`crate::Options::volatile`].
+    #[serde(default)]
+    pub volatile: bool,
 }
 
 /// Returns the kind of a pod's containers, which all have the same kind.

@@ -32,10 +32,11 @@ impl Interest {
     /// Whether the views may show an instance that is recovering from a failure.
     fn has_recovering(&self, state: &ClusterState, at: Timestamp) -> bool {
         let in_job = |name: &Name| {
-            state
-                .job_plans
-                .get(name)
-                .is_some_and(|plan| diagnosis::of_instances(state, plan, at).any(|(_, one)| one.is_recovering))
+            let mut recovers = false;
+            if let Some(spec) = state.jobs.get(name) {
+                diagnosis::of_job_sampling(state, spec, at, &mut |_, found, _| recovers |= found.is_recovering);
+            }
+            recovers
         };
         match self {
             Self::Jobs(names) => names.iter().any(in_job),

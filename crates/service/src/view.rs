@@ -317,7 +317,7 @@ mod tests {
         let (mut state, name, id) = (cluster::sample::cluster().await.state(), "web".parse().unwrap(), InstanceId(0xab));
         let plan = Arc::make_mut(state.job_plans.get_mut("web").unwrap());
         plan.failures.clear();
-        plan.placements.truncate(1);
+        plan.placements = vec![plan.placements[0].clone()].into();
         plan.placements[0].id = id;
         for (seconds_before_crash, seconds_since, expected) in [(2, 0, true), (2, 60, false), (3600, 0, false)] {
             let at = Timestamp(cluster::clock::now().0 - seconds_since * 1000);

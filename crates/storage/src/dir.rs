@@ -2,8 +2,12 @@
 
 use driver::volume::{Copier, VolumeLocation, Volumes};
 use model::volume::Driver;
-use std::{fs, io, os::unix::fs::DirBuilderExt as _, path::Path, process::Command};
+use std::{fs, io, os::unix::fs::DirBuilderExt as _, path::Path, process::Command, time::Duration};
 use treesync::LocalCopy;
+
+/// A first round that takes longer than this is followed by a second one before the writers are frozen, because they may have
+/// changed much meanwhile.
+const LONG_ROUND: Duration = Duration::from_secs(2);
 
 pub struct Dir;
 
@@ -45,22 +49,35 @@ impl Volumes for Dir {
     }
 
     fn copier(&self, from: &Path, to: &Path) -> io::Result<Box<dyn Copier>> {
-        Ok(Box::new(FileCopier(LocalCopy::new(from, to)?)))
+        Ok(Box::new(FileCopier { copy: LocalCopy::new(from, to)?, is_new: true }))
     }
 }
 
-struct FileCopier(LocalCopy);
+struct FileCopier {
+    copy: LocalCopy,
+    is_new: bool,
+}
 
 impl Copier for FileCopier {
+    fn mark_as_snapshot(&mut self, earlier: Option<&Path>) {
+        self.copy.mark_as_snapshot(earlier);
+    }
+
+    fn mark_source_as_received(&mut self) {
+        self.copy.mark_source_as_received();
+    }
+
     fn prepare(&mut self) -> io::Result<()> {
-        self.0.round()
+        let begun = base::env::instant();
+        self.copy.round()?;
+        if std::mem::take(&mut self.is_new) && begun.elapsed() > LONG_ROUND { self.copy.round() } else { Ok(()) }
     }
 
     fn capture(&mut self) -> io::Result<()> {
-        self.0.round()
+        self.copy.round()
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.0.flush()
+        self.copy.flush()
     }
 }

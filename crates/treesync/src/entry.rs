@@ -2,7 +2,7 @@
 //! and replacing a directory with a symbolic link cannot redirect an access.
 
 use nix::{
-    fcntl::AT_FDCWD,
+    fcntl::{AT_FDCWD, OFlag, OpenHow, ResolveFlag, openat2},
     sys::{
         stat::{UtimensatFlags, utimensat},
         time::TimeSpec,
@@ -45,6 +45,15 @@ impl Directory {
             return Err(io::Error::other(format!("more than {DEPTH_MAX} directories deep")));
         }
         File::options().read(true).custom_flags(libc::O_DIRECTORY | libc::O_NOFOLLOW).open(path).map(Self)
+    }
+
+    /// Opens a directory below this one without following symbolic links, only to access its entries. Fails if the path is
+    /// longer than the kernel allows.
+    pub fn descend(&self, names: &[impl AsRef<[u8]>]) -> io::Result<Self> {
+        let mut path = PathBuf::from(".");
+        path.extend(names.iter().map(|name| OsStr::from_bytes(name.as_ref())));
+        let how = OpenHow::new().flags(OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC);
+        Ok(Self(openat2(&self.0, &path, how.resolve(ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_SYMLINKS))?.into()))
     }
 
     /// Returns a path to the entry `name`, which is valid while this directory is open. Rejects names that would escape the

@@ -43,9 +43,7 @@ impl Encoder {
     }
 
     pub fn add(&mut self, copy: Stamp, source: Stamp, summary: &Summary) {
-        for Stamp { inode, size, changed } in [copy, source] {
-            self.numbers(&[inode, size, changed.0.cast_unsigned(), changed.1.cast_unsigned()]);
-        }
+        self.numbers([copy.numbers(), source.numbers()].as_flattened());
         self.numbers(&[summary.has_attributes.into(), summary.blocks.len() as u64]);
         for (number, hash) in &summary.blocks {
             self.numbers(&[*number]);
@@ -69,13 +67,14 @@ pub fn decode(bytes: &[u8], key: &Key, now: u64) -> Option<(u64, Records)> {
     let (body, checksum) = bytes.split_last_chunk()?;
     let mut rest = (blake3::keyed_hash(key, body).as_bytes() == checksum).then_some(Decoder(body))?;
     let compared = rest.number().filter(|compared| now.checked_sub(*compared).is_some_and(|age| age < MAX_AGE_MILLIS))?;
-    let mut records = Records::new();
+    // A map is built faster if its size is known.
+    let mut records = Vec::new();
     while !rest.0.is_empty() {
         let (copy, source, has_attributes) = (rest.stamp()?, rest.stamp()?, rest.number()? != 0);
         let blocks = (0..rest.number()?).map(|_| Some((rest.number()?, rest.bytes()?))).collect::<Option<_>>()?;
-        records.insert(copy, Record { source, summary: Summary { has_attributes, blocks } });
+        records.push((copy, Record { source, summary: Summary { has_attributes, blocks, plain: None } }));
     }
-    Some((compared, records))
+    Some((compared, records.into_iter().collect()))
 }
 
 struct Decoder<'a>(&'a [u8]);
@@ -104,7 +103,7 @@ mod tests {
     #[test]
     fn a_damaged_old_or_foreign_index_is_ignored() {
         let (mut encoder, stamp) = (Encoder::new(5), |inode| Stamp { inode, size: 3, changed: (-4, 5) });
-        encoder.add(stamp(1), stamp(2), &Summary { has_attributes: true, blocks: [(7, [8; 16])].into() });
+        encoder.add(stamp(1), stamp(2), &Summary { has_attributes: true, blocks: [(7, [8; 16])].into(), plain: None });
         let bytes = encoder.finish(&[1; 32]);
         let (compared, records) = decode(&bytes, &[1; 32], 6).unwrap();
         let Record { source, summary } = &records[&stamp(1)];

@@ -4,7 +4,7 @@
 use crate::{
     Trees,
     blocks::{self, Hashes},
-    entry::{Directory, FileName, open_file, unless_gone},
+    entry::{Directory, FileName, Meta, open_file, unless_gone},
     frame::{self, Frame, Signal},
 };
 use serde::{Deserialize, Serialize};
@@ -34,8 +34,9 @@ pub enum Content {
     File(Hashes),
     /// Like `File`, but in a local target, and neither read nor written in this session. An index may have supplied its summary.
     Unread(Option<Summary>),
-    /// An additional hard link to an inode.
-    Link,
+    /// An additional hard link to an inode, with the fingerprint of its first link. That fingerprint counts only while nothing in
+    /// the tree has changed, because another file can take the place of the first link and overwrite the shared inode.
+    Link(Option<Stamp>),
     /// Any other entry. The whole entry is replaced when it changes.
     Other,
 }
@@ -46,6 +47,9 @@ pub struct Summary {
     pub has_attributes: bool,
     /// The number and hash of each non-zero block.
     pub blocks: Box<[(u64, blocks::Hash)]>,
+    /// The fingerprint and metadata of the copy, if it is a regular file without holes, attributes or other hard links. The
+    /// manifest then needs no `stat` either. An index does not store this.
+    pub plain: Option<Box<(Stamp, Meta)>>,
 }
 
 /// A fingerprint that changes whenever an entry does. It uses the change time (ctime), which programs cannot set, unlike the
@@ -61,6 +65,14 @@ pub struct Stamp {
 impl Stamp {
     pub fn from_metadata(stat: &Metadata) -> Self {
         Self { inode: stat.ino(), size: stat.len(), changed: (stat.ctime(), stat.ctime_nsec()) }
+    }
+
+    pub const fn from_stat(stat: &libc::stat) -> Self {
+        Self { inode: stat.st_ino, size: stat.st_size.cast_unsigned(), changed: (stat.st_ctime, stat.st_ctime_nsec) }
+    }
+
+    pub const fn numbers(self) -> [u64; 4] {
+        [self.inode, self.size, self.changed.0.cast_unsigned(), self.changed.1.cast_unsigned()]
     }
 }
 

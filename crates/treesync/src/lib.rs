@@ -8,6 +8,8 @@
 //! happened during earlier rounds. Neither side follows a symbolic link inside a tree.
 
 mod blocks;
+#[cfg(test)]
+mod change_tests;
 mod entry;
 pub mod frame;
 mod index;
@@ -18,6 +20,7 @@ mod mirror;
 mod receive;
 mod send;
 mod sink;
+mod snapshot;
 pub mod stream;
 #[cfg(test)]
 mod tests;

@@ -51,7 +51,7 @@ impl Manifest {
         Self::with_index(top, None, None)
     }
 
-    /// Computes a manifest without reading the files that have a summary in the inventory `known`. Adds each entry that is known
+    /// Computes a manifest from the tree's inventory `known`, and reads only what that lacks. Adds each entry that is known
     /// to equal its source to `index`.
     pub(crate) fn with_index(top: &Path, known: Option<&Node>, index: Option<&mut Encoder>) -> io::Result<Self> {
         let mut walk = Walk { index, ..Walk::default() };
@@ -93,7 +93,10 @@ impl Walk<'_> {
         let is_first = !self.links.contains_key(&stat.ino());
         let mut read = Summary { has_attributes: meta.has_attributes(), ..Summary::default() };
         if known.is_none() && is_first && stat.is_file() {
-            read.blocks = blocks::hash_all(&open_file(path, false)?, stat.len())?.into();
+            read.blocks = match node.map(|node| &node.content) {
+                Some(Content::File(hashes)) => hashes.iter().map(|(number, hash)| (*number, *hash)).collect(),
+                _ => blocks::hash_all(&open_file(path, false)?, stat.len())?.into(),
+            };
         }
         let summary = known.unwrap_or(&read);
         if let (Some(index), Some(source), true) = (&mut self.index, node.and_then(|node| node.stamp), is_first) {
@@ -115,13 +118,32 @@ impl Walk<'_> {
 
     fn visit_directory(&mut self, path: &Path, known: Option<&Entries>) -> io::Result<()> {
         let directory = Directory::open(path, self.path.len())?;
+        if let Some(known) = known {
+            return known.iter().try_for_each(|(name, node)| self.visit_known(&directory, name, node));
+        }
         let listed = directory.entries()?;
         for (stat, (name, entry)) in stat_all(&listed).into_iter().zip(listed) {
-            let node = known.and_then(|known| known.get(&name));
             self.path.push(name);
-            self.visit(&entry.path(), &stat?, node)?;
+            self.visit(&entry.path(), &stat?, None)?;
             self.path.pop();
         }
+        Ok(())
+    }
+
+    fn visit_known(&mut self, directory: &Directory, name: &FileName, node: &Node) -> io::Result<()> {
+        if let Content::Unread(Some(summary @ Summary { plain: Some(plain), .. })) = &node.content {
+            let (copy, meta) = &**plain;
+            if let (Some(index), Some(source)) = (&mut self.index, node.stamp) {
+                index.add(*copy, source, summary);
+            }
+            self.manifest.files += 1;
+            self.add_to_digest(&(self.path.len() + 1, name, meta.canonical()))?;
+            return self.add_content(copy.size, summary);
+        }
+        let path = directory.entry_path(name)?;
+        self.path.push(name.clone());
+        self.visit(&path, &fs::symlink_metadata(&path)?, Some(node))?;
+        self.path.pop();
         Ok(())
     }
 
@@ -137,10 +159,21 @@ impl Walk<'_> {
         if !stat.is_file() {
             return Ok(Some(Fragile::Special(stat.rdev())));
         }
-        self.manifest.bytes += stat.len();
-        self.add_to_digest(&[stat.len()])?;
-        summary.blocks.iter().try_for_each(|block| self.add_to_digest(block))?;
+        self.add_content(stat.len(), summary)?;
         Ok((stat.blocks() * 512 < stat.len()).then_some(Fragile::Sparse))
+    }
+
+    fn add_content(&mut self, size: u64, summary: &Summary) -> io::Result<()> {
+        self.manifest.bytes += size;
+        self.add_to_digest(&[size])?;
+        for (number, hash) in &summary.blocks {
+            self.pending.push(b'[');
+            self.add_to_digest(number)?;
+            self.pending.push(b',');
+            push_json_bytes(&mut self.pending, hash);
+            self.pending.push(b']');
+        }
+        Ok(())
     }
 
     fn add_to_digest(&mut self, fact: &impl Serialize) -> io::Result<()> {
@@ -152,6 +185,23 @@ impl Walk<'_> {
         }
         Ok(())
     }
+}
+
+/// Appends a hash as a JSON array, exactly as `serde_json` does. Hashes are much of a digest's input, and this is faster.
+fn push_json_bytes(to: &mut Vec<u8>, hash: &blocks::Hash) {
+    let (mut text, mut length) = ([b'['; 1 + 4 * size_of::<blocks::Hash>()], 1);
+    for &byte in hash {
+        // A leading zero is overwritten by the next digit.
+        text[length] = b'0' + byte / 100;
+        length += usize::from(byte >= 100);
+        text[length] = b'0' + byte / 10 % 10;
+        length += usize::from(byte >= 10);
+        text[length] = b'0' + byte % 10;
+        text[length + 1] = b',';
+        length += 2;
+    }
+    text[length - 1] = b']';
+    to.extend_from_slice(&text[..length]);
 }
 
 /// Resolves path components below `top` without following symbolic links. Returns the open parent directory, and a path that is
@@ -197,6 +247,15 @@ fn punch_holes(path: &Path) -> io::Result<()> {
 mod tests {
     use super::*;
     use std::{fs::File, os::unix::fs::PermissionsExt as _, time::UNIX_EPOCH};
+
+    #[test]
+    fn blocks_enter_the_digest_as_json() {
+        for byte in 0..=u8::MAX {
+            let (mut walk, block) = (Walk::default(), (70u64, [byte; 16]));
+            walk.add_content(5, &Summary { blocks: [block].into(), ..Summary::default() }).unwrap();
+            assert_eq!(walk.pending, format!("[5]{}", serde_json::to_string(&block).unwrap()).into_bytes());
+        }
+    }
 
     #[test]
     fn the_digest_detects_changes_that_keep_size_and_time() {

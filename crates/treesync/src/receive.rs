@@ -7,6 +7,7 @@ use crate::{
     frame::{self, Change, Frame, Signal, unexpected},
     inventory,
     sink::Sink,
+    snapshot::EarlierSnapshot,
 };
 use nix::sys::{
     stat::{Mode, SFlag, mknod},
@@ -14,7 +15,7 @@ use nix::sys::{
 };
 use std::{
     ffi::OsStr,
-    fs::{self, File},
+    fs::{self, File, Metadata},
     io::{self, Read, Write},
     os::fd::AsRawFd as _,
     os::unix::{
@@ -41,6 +42,7 @@ pub struct Receiver {
     /// The entries changed since the last flush, to be flushed individually. `None` means that the whole file system must be
     /// flushed.
     changed: Option<Vec<File>>,
+    pub(crate) earlier: Option<EarlierSnapshot>,
 }
 
 impl Receiver {
@@ -53,7 +55,7 @@ impl Receiver {
     pub(crate) fn without_inventory(trees: Trees) -> io::Result<Self> {
         let mut parents = trees.values().filter_map(|path| path.parent());
         parents.try_for_each(|parent| fs::DirBuilder::new().recursive(true).mode(0o700).create(parent))?;
-        Ok(Self { trees, directories: Vec::new(), file: None, changed: None })
+        Ok(Self { trees, directories: Vec::new(), file: None, changed: None, earlier: None })
     }
 
     /// Applies one round of changes from the sender and flushes it to disk. Returns whether it was the session's last round.
@@ -172,6 +174,10 @@ impl Sink for Receiver {
     fn hashes(&mut self) -> io::Result<Hashes> {
         let (_, file, size) = self.file.as_ref().ok_or_else(unexpected)?;
         Ok(blocks::hash_all(file, *size)?.into_iter().collect())
+    }
+
+    fn share(&mut self, path: &[FileName], source: &Metadata) -> bool {
+        self.earlier.as_mut().zip(self.directories.last()).and_then(|(earlier, (_, to))| earlier.link(path, source, to)).is_some()
     }
 
     fn reflink(&mut self, source: &File) -> io::Result<bool> {

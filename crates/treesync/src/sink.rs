@@ -2,10 +2,11 @@
 
 use crate::{
     blocks::Hashes,
+    entry::FileName,
     frame::{self, Change, Signal},
 };
 use std::{
-    fs::File,
+    fs::{File, Metadata},
     io::{self, Write},
 };
 
@@ -26,6 +27,12 @@ pub(crate) trait Sink {
     /// Turns the receiver's open file into a reflink of the given file. Returns `false` if that is not possible.
     fn reflink(&mut self, _: &File) -> io::Result<bool> {
         Ok(false)
+    }
+
+    /// Links the file with this path and source from an earlier snapshot into the receiver's current directory. Returns `false`
+    /// if that is not possible.
+    fn share(&mut self, _: &[FileName], _: &Metadata) -> bool {
+        false
     }
 }
 

@@ -46,7 +46,7 @@ impl Session {
 }
 
 /// Returns the metadata and content of every entry in a tree, by path.
-fn describe(top: &Path) -> BTreeMap<PathBuf, (String, Vec<u8>)> {
+pub fn describe(top: &Path) -> BTreeMap<PathBuf, (String, Vec<u8>)> {
     let (mut all, mut first, mut open) = (BTreeMap::new(), HashMap::new(), vec![PathBuf::new()]);
     while let Some(name) = open.pop() {
         let path = top.join(&name);
@@ -70,6 +70,31 @@ pub fn assert_equal(top: &Path) {
 /// Creates a temporary directory in memory, so that rounds do not wait for a disk.
 fn memory_tempdir() -> tempfile::TempDir {
     tempfile::tempdir_in("/dev/shm").unwrap()
+}
+
+/// Creates a temporary directory with an empty source tree. It is on a disk, because fingerprints are not used on tmpfs.
+pub fn source() -> tempfile::TempDir {
+    let top = tempfile::tempdir_in("/var/tmp").unwrap();
+    fs::create_dir(top.path().join("a")).unwrap();
+    top
+}
+
+pub fn identity(path: &Path) -> (i64, i64, u64) {
+    path.symlink_metadata().map(|stat| (stat.ctime(), stat.ctime_nsec(), stat.ino())).unwrap()
+}
+
+/// Waits until a change gets a later ctime than all changes so far.
+pub fn wait_for_tick(top: &Path) {
+    let touch = || fs::write(top.join("clock"), "1").map(|()| identity(&top.join("clock"))).unwrap();
+    let before = touch();
+    while touch() == before {}
+}
+
+/// Changes a file's first byte, and keeps its modification time.
+pub fn overwrite(path: &Path, byte: u8) -> io::Result<()> {
+    let file = File::options().write(true).open(path)?;
+    let modified = file.metadata()?.modified()?;
+    file.write_all_at(&[byte], 0).and_then(|()| file.set_modified(modified))
 }
 
 /// Applies one of several file operations to the source tree. Many calls fail, for example when the entry has the wrong type.

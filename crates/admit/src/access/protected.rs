@@ -38,7 +38,7 @@ fn templates(state: &ClusterState, project: ProjectId) -> Vec<(&Name, &PodTempla
     for (name, job) in project.entries(&state.jobs) {
         let plan = state.job_plans.get(name).map(AsRef::as_ref);
         let mut revisions = BTreeSet::from([job.revision, plan::effective_revision(job, plan)]);
-        revisions.extend(plan.into_iter().flat_map(|plan| &plan.placements).map(|placement| placement.revision));
+        revisions.extend(state.placed_revisions(name));
         all.extend(revisions.into_iter().filter_map(|revision| Some((name, &**plan::template_of(job, revision)?))));
     }
     // A waiting manifest is completed with its writer's rights, whoever supplies its image, files and volumes.

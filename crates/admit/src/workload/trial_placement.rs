@@ -40,6 +40,27 @@ impl Trial {
         self.run_with(state, now, |state| plan::fleets::could_make_room(state, &self.names, now))
     }
 
+    /// Like [`Self::run`], for a change from the state `before`. The workloads that were admitted earlier keep their room, even if
+    /// the planner has not placed them yet.
+    pub fn run_after(&self, before: &ClusterState, state: &ClusterState, now: Timestamp) -> Result<()> {
+        let Proposal { jobs, containers, .. } = self.run(state, now)?;
+        let jobs = jobs.iter().filter(|(_, plan)| plan.as_ref().is_some_and(|plan| !plan.waiting.is_empty()));
+        let containers = containers.iter().filter(|(_, plan)| plan.as_ref().is_some_and(|plan| !plan.waiting.is_empty()));
+        let is_earlier = |name: &Name| {
+            before.jobs.get(name) == state.jobs.get(name)
+                && before.containers.get(name) == state.containers.get(name)
+                && !self.names.contains(name)
+        };
+        if !jobs.map(|(name, _)| name).chain(containers.map(|(name, _)| name)).any(is_earlier) {
+            return Ok(());
+        }
+        let mut earlier = plan::propose(before, now, plan::planner::seed::tie_seed(before));
+        earlier.jobs.retain(|(name, _)| is_earlier(name));
+        earlier.containers.retain(|(name, _)| is_earlier(name));
+        earlier.remove_containers.retain(is_earlier);
+        self.run(&plan::apply(state, &earlier), now).map(drop)
+    }
+
     /// Like [`Self::run`]. If an instance cannot be placed, `may_wait` decides whether that is acceptable.
     fn run_with(&self, state: &ClusterState, now: Timestamp, may_wait: impl Fn(&ClusterState) -> bool) -> Result<Proposal> {
         let mut state = state.clone();

@@ -32,12 +32,14 @@ pub fn between(old: &Assignment, new: &Assignment) -> Option<BTreeSet<InstanceId
         return None;
     }
     let networks_differ = *networks != old.networks;
-    let new_templates: BTreeSet<_> = templates.keys().filter(|key| old.templates.get(*key) != templates.get(*key)).collect();
-    let differs = |id: &InstanceId, pod: &PodAssignment| {
-        old.pods.get(id) != Some(pod) || new_templates.contains(&pod.template) || (networks_differ && !pod.leases.is_empty())
-    };
-    let changed = pods.iter().filter(|(id, pod)| differs(id, pod)).map(|(id, _)| id);
-    Some(changed.chain(old.pods.keys().filter(|id| !pods.contains_key(id))).copied().collect())
+    let is_edited = |key: &String| old.templates.get(key).is_some_and(|former| Some(former) != templates.get(key));
+    let edited: BTreeSet<_> = templates.keys().filter(|key| is_edited(key)).collect();
+    let mut affected = new.changed_pods(Some(old));
+    if networks_differ || !edited.is_empty() {
+        let is_affected = |pod: &PodAssignment| edited.contains(&pod.template) || (networks_differ && !pod.leases.is_empty());
+        affected.extend(pods.iter().filter(|(_, pod)| is_affected(pod)).map(|(id, _)| *id));
+    }
+    Some(affected)
 }
 
 #[cfg(test)]
@@ -47,7 +49,7 @@ mod tests {
     use std::sync::Arc;
 
     fn affected(change: impl FnOnce(&mut Assignment)) -> Option<Vec<u64>> {
-        let pods = [1, 2].map(|id| (InstanceId(id), testing::pod("c", 5))).into();
+        let pods = [1, 2].map(|id| (InstanceId(id), testing::pod("c", 5))).into_iter().collect();
         let old = Assignment { pods, ..testing::assignment(1) };
         let mut new = Assignment { generation: 2, ..old.clone() };
         change(&mut new);

@@ -28,7 +28,7 @@ use crate::{
     resource_usage,
 };
 use base::supervise::Scope;
-use model::{assignment::Assignment, primitives::name::InstanceId, report::Report};
+use model::{assignment::Assignment, primitives::name::InstanceId, project::ProjectId, report::Report};
 use std::{collections::BTreeMap, mem::take, sync::Arc, time::Duration};
 use tokio::sync::watch;
 
@@ -113,7 +113,7 @@ impl Engine {
         Scope::blocking(move || ledger.remove_assignment()).await?.map_err(|e| e.to_string())?;
         let empty = self.0.lock().assignment.as_ref().map(|assignment| Assignment {
             generation: 0,
-            pods: BTreeMap::new(),
+            pods: Default::default(),
             sections: BTreeMap::new(),
             ..Assignment::clone(assignment)
         });
@@ -162,12 +162,13 @@ impl Engine {
         let withheld = outage::load(&self.0);
         let mut state = self.0.lock();
         state.withheld = withheld;
+        state.has_had_projects = records.values().any(|record| !ProjectId::DEFAULT.owns(&record.display));
         records.into_iter().for_each(|(id, record)| state.pods.insert(id, Pod::from_saved(record)));
         if let Some(assignment) = assignment {
-            state.set_assignment(assignment);
+            state.set_assignment(Arc::clone(&assignment));
+            state.track_assigned_pods(assignment.pods.keys().copied());
             state.may_be_outdated = true;
         }
-        state.track_assigned_pods(|_| true);
         state.gate.awaits_manager = self.0.ledger.stamps.seen().is_some();
     }
 
@@ -208,15 +209,12 @@ impl Engine {
         if let Some(affected) = affected.as_mut().filter(|affected| !affected.is_empty()) {
             affected.extend(state.boot.iter().map(|entry| entry.id));
         }
-        match &affected {
-            Some(affected) => state.pods.unsettle(affected.iter().copied()),
-            None => state.pods.unsettle_all(),
-        }
-        let is_affected = |id| affected.as_ref().is_none_or(|affected| affected.contains(&id));
-        state.track_assigned_pods(is_affected);
+        let affected = affected.unwrap_or_else(|| state.pods.keys().chain(assignment.pods.keys()).copied().collect());
+        state.pods.unsettle(affected.iter().copied());
+        state.track_assigned_pods(affected.iter().copied());
         section::notify(&self.1, &self.0, &mut state, Change { previous: previous.as_deref(), current: &assignment });
         drop(state);
-        self.0.wake_workers(is_affected);
+        self.0.wake_workers(|id| affected.contains(&id));
         self.0.dirty.wake();
     }
 }

@@ -8,21 +8,28 @@ use crate::{
 use base::{backoff::Backoff, supervise::Scope};
 use driver::runtime::{PodState, PodStatus};
 use model::{
+    collections::CollectMap as _,
     primitives::{
         name::{InstanceId, Name},
         quantity::Timestamp,
     },
     spec::ContainerKind,
 };
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 use tokio::time::Instant;
 
-/// The longest interval between observations. It is only a safety net for lost change notifications.
+/// The interval between observations of all pods. It is only a safety net for lost change notifications.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(60);
 /// The shortest interval between observations, so that many exits at once cause only a few observations.
 const MIN_INTERVAL: Duration = Duration::from_millis(5);
 
 type Observed = BTreeMap<InstanceId, (ContainerKind, PodStatus)>;
+/// For each known pod that an observation covers, how many times its worker had changed it when the observation began.
+type Epochs = BTreeMap<InstanceId, u64>;
 
 /// Lets each section recover and reads the status of all pods from the runtimes, retrying until that succeeds. Otherwise the
 /// agent would treat running pods as missing.
@@ -43,7 +50,7 @@ async fn observe_all(ctx: &Arc<AgentContext>, sections: &[Box<dyn Section>]) -> 
     }
     let network = Arc::clone(&ctx.drivers.network);
     let links = Scope::blocking(move || network.observe_pods()).await?.map_err(|e| format!("network: {e}"))?;
-    let observed = observe(ctx).await?;
+    let observed = observe(ctx, None).await?;
     let mut state = ctx.lock();
     for id in links {
         state.pods.entry(id).or_insert_with(|| Pod::new(PodRecord::new(id.to_string(), ContainerKind::App))).linked = true;
@@ -53,41 +60,58 @@ async fn observe_all(ctx: &Arc<AgentContext>, sections: &[Box<dyn Section>]) -> 
     Ok(())
 }
 
-async fn observe(ctx: &Arc<AgentContext>) -> Result<Observed, String> {
-    let mut observed = Observed::new();
-    for (kind, runtime) in ctx.runtimes.clone() {
-        let pods = Scope::blocking(move || runtime.observe()).await?.map_err(|e| format!("{kind:?} containers: {e}"))?;
-        observed.extend(pods.into_iter().map(|status| (status.id, (kind, status))));
-    }
-    Ok(observed)
+/// Reads the status of the selected pods, or of all that the runtimes have.
+async fn observe(ctx: &Arc<AgentContext>, selected: Option<BTreeSet<InstanceId>>) -> Result<Observed, String> {
+    let runtimes = ctx.runtimes.clone();
+    Scope::blocking(move || {
+        let mut observed = Observed::new();
+        for (kind, runtime) in runtimes {
+            let pods = match &selected {
+                Some(ids) => ids.iter().filter_map(|id| runtime.observe_pod(*id).transpose()).collect(),
+                None => runtime.observe(),
+            };
+            let pods = pods.map_err(|error| format!("{kind:?} containers: {error}"))?;
+            observed.extend(pods.into_iter().map(|status| (status.id, (kind, status))));
+        }
+        Ok(observed)
+    })
+    .await?
 }
 
-/// Observes the pods after each change notification, and periodically, until shutdown.
+/// Observes each pod for which a runtime has sent a notification, and periodically all pods, until shutdown.
 pub async fn run(ctx: Arc<AgentContext>, changed: ChangedReceiver) -> Result<(), String> {
     let mut wakes = changed.listen();
-    let mut again = !changed.take_changed().is_empty();
+    let (mut due, mut resync) = (changed.take_changed(), base::env::timer() + RESYNC_INTERVAL);
     loop {
-        if !again {
+        if due.is_empty() {
             tokio::select! {
                 woken = wakes.changed() => woken.map_err(|_| "the channel for pod change notifications is closed".to_owned())?,
-                () = tokio::time::sleep(RESYNC_INTERVAL) => {}
+                () = tokio::time::sleep_until(resync) => {}
             }
         }
-        changed.take_changed();
-        let epochs = ctx.lock().epochs();
-        again = match observe(&ctx).await {
+        due.extend(changed.take_changed());
+        let is_resync = base::env::timer() >= resync;
+        if is_resync {
+            due.extend(ctx.lock().pods.keys());
+        }
+        let epochs = epochs(&ctx.lock(), &due);
+        match observe(&ctx, (!is_resync).then(|| due.clone())).await {
             Ok(observed) => {
                 ctx.set_problem("observe", None);
                 capture_exit_logs(&ctx, &observed).await;
-                apply(&ctx, observed, Some(&epochs))
+                due = apply(&ctx, observed, Some(&epochs));
+                if is_resync {
+                    resync = base::env::timer() + RESYNC_INTERVAL;
+                }
             }
-            Err(why) => {
-                ctx.set_problem("observe", Some(why));
-                true
-            }
-        };
-        tokio::time::sleep(if again { MIN_INTERVAL * 4 } else { MIN_INTERVAL }).await;
+            Err(why) => ctx.set_problem("observe", Some(why)),
+        }
+        tokio::time::sleep(if due.is_empty() && !is_resync { MIN_INTERVAL } else { MIN_INTERVAL * 4 }).await;
     }
+}
+
+fn epochs(state: &State, ids: &BTreeSet<InstanceId>) -> Epochs {
+    ids.iter().filter_map(|id| Some((*id, state.pods.get(id)?.epoch))).collect_map()
 }
 
 /// Records the last log lines of pods and containers that have just exited with an error, before the exit is reported.
@@ -123,28 +147,26 @@ async fn capture_exit_logs(ctx: &Arc<AgentContext>, observed: &Observed) {
 }
 
 /// Updates the agent's state with the pod statuses that the runtimes reported. A pod is skipped if its worker has changed it
-/// meanwhile. Returns true if any pod was skipped.
-fn apply(ctx: &Arc<AgentContext>, mut observed: Observed, epochs: Option<&BTreeMap<InstanceId, u64>>) -> bool {
+/// meanwhile. Returns the skipped pods.
+fn apply(ctx: &Arc<AgentContext>, mut observed: Observed, epochs: Option<&Epochs>) -> BTreeSet<InstanceId> {
     let now = base::env::timer();
     let mut state = ctx.lock();
-    for (id, (kind, _)) in &observed {
-        if state.pods.get(id).is_none_or(|pod| pod.record.kind != *kind) {
-            state.pods.entry(*id).or_insert_with(|| Pod::new(PodRecord::new(id.to_string(), *kind))).record.kind = *kind;
-        }
-    }
-    // A pod that was assigned during the observation began with epoch 0, and may have been started since.
-    let stale =
-        |id: &InstanceId, pod: &Pod| pod.acting || epochs.is_some_and(|epochs| epochs.get(id).copied().unwrap_or(0) != pod.epoch);
-    let ids: Vec<InstanceId> = state.pods.iter().filter(|(id, pod)| !stale(id, pod)).map(|(id, _)| *id).collect();
-    let skipped = ids.len() < state.pods.len();
-    let mut touched = BTreeMap::new();
+    let ids: BTreeSet<InstanceId> = observed.keys().chain(epochs.into_iter().flat_map(Epochs::keys)).copied().collect();
+    let (mut touched, mut skipped) = (BTreeMap::new(), BTreeSet::new());
     for id in ids {
-        let status = observed.remove(&id).map(|(_, status)| status);
-        if let Some(begun) = update(&mut state, id, status, now) {
-            touched.insert(id, begun);
+        let (pod, before) = (state.pods.get(&id), epochs.and_then(|epochs| epochs.get(&id).copied()));
+        // A pod that was assigned during the observation began with epoch 0, and may have been started since.
+        if pod.map_or(before.is_some(), |pod| pod.acting || pod.epoch != before.unwrap_or(0)) {
+            skipped.insert(id);
+            continue;
         }
+        let (kind, status) = observed.remove(&id).unzip();
+        if let Some(kind) = kind.filter(|kind| pod.is_none_or(|pod| pod.record.kind != *kind)) {
+            state.pods.entry(id).or_insert_with(|| Pod::new(PodRecord::new(id.to_string(), kind))).record.kind = kind;
+        }
+        touched.extend(update(&mut state, id, status, now).map(|begun| (id, begun)));
     }
-    state.track_assigned_pods(|id| touched.contains_key(&id));
+    state.track_assigned_pods(touched.keys().copied());
     drop(state);
     for (id, (run, checks)) in touched {
         probe::start(ctx, id, run, checks);
@@ -193,11 +215,29 @@ mod tests {
         let bed = TestBed::new();
         let agent = bed.agent().await;
         let ctx = &agent.engine.0;
-        let epochs = ctx.lock().epochs();
-        let observed = observe(ctx).await.unwrap();
+        let epochs = epochs(&ctx.lock(), &[POD_ID].into());
+        let observed = observe(ctx, None).await.unwrap();
         agent.assign(1, |_| ()).await;
         agent.wait_for_phase(POD_ID, Phase::Running).await;
-        assert!(apply(ctx, observed, Some(&epochs)), "the pod is skipped");
+        apply(ctx, observed, Some(&epochs));
         assert!(ctx.lock().pods[&POD_ID].is_up());
+        let mut outdated = observe(ctx, None).await.unwrap();
+        outdated.get_mut(&POD_ID).unwrap().1.state = PodState::Stopped;
+        assert!(apply(ctx, outdated, Some(&epochs)).contains(&POD_ID), "the pod is skipped");
+        assert!(ctx.lock().pods[&POD_ID].is_up());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn exits_cause_no_listing_of_all_pods_and_do_not_postpone_the_periodic_one() {
+        let bed = TestBed::new();
+        let agent = bed.agent().await;
+        agent.assign(1, |_| ()).await;
+        agent.wait_for_phase(POD_ID, Phase::Running).await;
+        for expected in [1, 1, 2] {
+            bed.runtime.simulate_exit(POD_ID, Some(1));
+            tokio::time::sleep(RESYNC_INTERVAL * 2 / 5).await;
+            assert_eq!(bed.runtime.faults.calls().iter().filter(|call| *call == "observe").count(), expected);
+            assert!(agent.engine.0.lock().pods[&POD_ID].record.last_crash.is_some());
+        }
     }
 }

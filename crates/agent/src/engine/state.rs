@@ -20,13 +20,13 @@ use crate::{
 use driver::runtime::PodState;
 use model::{
     assignment::Assignment,
-    collections::CollectMap as _,
     network::dataplane::{Dataplane, Segment},
     plan::{Lease, Wanted},
     primitives::{
         name::{InstanceId, Name},
         quantity::Timestamp,
     },
+    project::ProjectId,
     report::{Health, InstanceReports, Phase, ServerUsage, strays::Stray},
     spec::{Condition, ContainerKind, Power},
     volume::AssignedVolume,
@@ -82,7 +82,9 @@ pub struct State {
     /// The health checks of the services that pods register in service discovery.
     pub service_checks: ServiceChecks,
     /// The assigned pods that have service checks.
-    pub with_service_checks: Vec<InstanceId>,
+    pub with_service_checks: BTreeSet<InstanceId>,
+    /// Whether an assignment or a pod's record has named a project. Until then, no pod needs to be searched for one.
+    pub has_had_projects: bool,
     /// The status of local volumes, which decides whether the pods that mount them may run.
     pub gate: VolumeGate,
     /// The backends that this server has removed from its routes and DNS answers while the manager is unreachable.
@@ -103,7 +105,13 @@ impl State {
 
     /// Replaces the assignment, and returns the previous one.
     pub fn set_assignment(&mut self, assignment: Arc<Assignment>) -> Option<Arc<Assignment>> {
-        self.with_service_checks = assignment.pods.iter().filter(|(_, pod)| !pod.checks.is_empty()).map(|(id, _)| *id).collect();
+        self.has_had_projects |= !assignment.network.projects.is_empty();
+        for id in assignment.changed_pods(self.assignment.as_deref()) {
+            let pod = assignment.pods.get(&id);
+            self.has_had_projects |= pod.is_some_and(|pod| !ProjectId::DEFAULT.owns(&pod.display));
+            self.with_service_checks.remove(&id);
+            self.with_service_checks.extend(pod.filter(|pod| !pod.checks.is_empty()).map(|_| id));
+        }
         // A removed stray holds its volumes and addresses until its pod is gone.
         self.removed_strays.append(&mut self.strays);
         self.removed_strays.retain(|stray| self.pods.contains_key(&stray.id) && !assignment.pods.contains_key(&stray.id));
@@ -123,9 +131,11 @@ impl State {
 
     /// Adds a state entry for each selected pod of the assignment that has none. For running pods, it also fills in the fields
     /// that their saved records lack.
-    pub fn track_assigned_pods(&mut self, is_selected: impl Fn(InstanceId) -> bool) {
+    pub fn track_assigned_pods(&mut self, selected: impl Iterator<Item = InstanceId>) {
         let Some(assignment) = self.assignment.clone() else { return };
-        for (id, pod) in assignment.pods.iter().filter(|(id, pod)| is_selected(**id) && pod.wanted != Wanted::Stop) {
+        for (id, pod) in
+            selected.filter_map(|id| assignment.pods.get_key_value(&id)).filter(|(_, pod)| pod.wanted != Wanted::Stop)
+        {
             let kind =
                 assignment.templates.get(&pod.template).and_then(|t| t.containers.first()).map_or(ContainerKind::App, |c| c.kind);
             let own = self.pods.entry(*id).or_insert_with(|| Pod::new(PodRecord::new(pod.display.clone(), kind)));
@@ -152,9 +162,9 @@ impl State {
         self.pods.values().any(|pod| pod.record.failed.is_some() && pod.is_up())
     }
 
-    /// Returns, for each pod, how many times its worker has changed it.
-    pub fn epochs(&self) -> BTreeMap<InstanceId, u64> {
-        self.pods.iter().map(|(id, pod)| (*id, pod.epoch)).collect_map()
+    /// Returns the pods that the firewall between projects must know.
+    pub fn project_pods(&self, assignment: &Assignment) -> isolation::LocalPods {
+        if self.has_had_projects { isolation::local_pods(assignment, &self.pods) } else { BTreeMap::new() }
     }
 
     /// Returns the state of a pod's network interfaces. They must be reconciled again after the pod joins or leaves a network or

@@ -125,9 +125,11 @@ impl Section for ProjectSockets {
 }
 
 fn projects_with_endpoints(assignment: &Assignment) -> BTreeSet<ProjectId> {
-    let projects = assignment.pods.values().filter_map(|pod| {
+    let pods = assignment
+        .pods_with(|template| template.containers.iter().flat_map(|one| &one.mounts).any(|mount| mount.target == DISCOVERY_DIR));
+    let projects = pods.filter_map(|(_, pod, template)| {
         let project = ProjectId::from_prefix(pod.display.as_bytes())?;
-        let mounts = &assignment.templates.get(&pod.template)?.containers.first()?.mounts;
+        let mounts = &template.containers.first()?.mounts;
         mounts.iter().any(|mount| mount.target == DISCOVERY_DIR && mount.source == discovery_dir(project)).then_some(project)
     });
     projects.collect()

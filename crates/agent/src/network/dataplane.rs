@@ -3,11 +3,11 @@
 use crate::pod::desired::{Desired, is_unprivileged_system};
 use ipnet::{Ipv4Net, Ipv6Net};
 use model::{
-    assignment::{Assignment, NetworkAssignment, Peer, Route},
+    assignment::{Assignment, NetworkAssignment, Route},
     collections::{CollectMap as _, Order as _},
     network::{
         dataplane::{
-            BRIDGE, Bridge, CrossNetworkRule, Dataplane, ExtraLink, LinkIpv6, LinkLan, Overlay, PodLink, Remote, Segment, TUNNEL,
+            BRIDGE, Bridge, CrossNetworkRule, Dataplane, ExtraLink, LinkIpv6, LinkLan, Overlay, PodLink, Segment, TUNNEL,
             VXLAN_PORT, tunnel_mac,
         },
         ipv6::Prefix,
@@ -71,10 +71,9 @@ pub fn has_api_route(dataplane: &Dataplane) -> bool {
 /// Maps the address of each pod with an allow list to the ranges that may connect to it. The ranges are aggregated, because the
 /// kernel rejects overlapping ones.
 fn fences(assignment: &Assignment) -> BTreeMap<Ipv4Addr, Vec<Ipv4Net>> {
-    let pods = assignment.pods.values().filter_map(|pod| Some((pod, &assignment.templates.get(&pod.template)?.allow)));
-    let fenced = pods.filter(|(_, allow)| !allow.is_empty()).flat_map(|(pod, allow)| {
+    let fenced = assignment.pods_with(|template| !template.allow.is_empty()).flat_map(|(_, pod, template)| {
         let addresses = std::iter::once(pod.address).chain(pod.leases.iter().map(|lease| lease.address));
-        addresses.map(move |address| (address, Ipv4Net::aggregate(allow)))
+        addresses.map(move |address| (address, Ipv4Net::aggregate(&template.allow)))
     });
     fenced.collect_map()
 }
@@ -160,8 +159,6 @@ fn overlay(network: &NetworkAssignment) -> Option<Overlay> {
     if network.peers.is_empty() {
         return None;
     }
-    let mut remotes: Vec<Remote> = network.peers.iter().map(remote).collect();
-    remotes.sort();
     Some(Overlay {
         name: TUNNEL.to_owned(),
         vni: network.vni,
@@ -171,19 +168,8 @@ fn overlay(network: &NetworkAssignment) -> Option<Overlay> {
         mac: tunnel_mac(network.number),
         number: network.number,
         kind: network.kind,
-        remotes,
+        remotes: network.peers.clone().into(),
     })
-}
-
-fn remote(peer: &Peer) -> Remote {
-    Remote {
-        number: peer.number,
-        underlay: peer.underlay,
-        address: peer.subnet.network(),
-        mac: tunnel_mac(peer.number),
-        subnet: peer.subnet,
-        key: peer.key,
-    }
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ use std::{
     sync::Arc,
 };
 
-type LocalPods = BTreeMap<InstanceId, LocalPod>;
+pub type LocalPods = BTreeMap<InstanceId, LocalPod>;
 
 /// Returns the pods outside the default project, and the shared web servers. A pod that is being removed or relinked keeps its
 /// former addresses, unless another pod has been given them.
@@ -84,11 +84,11 @@ pub fn is_enforced(filter: Option<&ProjectFilter>, id: InstanceId, pod: &PodAssi
 }
 
 /// Returns the DNS server's view of its clients, or `None` in a cluster without projects.
-pub fn dns_clients(assignment: &Assignment, pods: &Pods) -> Option<Arc<DnsClients>> {
-    let (network, pods) = (&assignment.network, local_pods(assignment, pods));
+pub fn dns_clients(assignment: &Assignment, pods: &LocalPods) -> Option<Arc<DnsClients>> {
+    let network = &assignment.network;
     (!network.projects.is_empty() || !pods.is_empty()).then(|| {
         let server = vec![gateway(network.subnet), Ipv4Addr::LOCALHOST];
-        Arc::new(DnsClients { pods: by_address(&pods).collect(), server, projects: network.projects.clone() })
+        Arc::new(DnsClients { pods: by_address(pods).collect(), server, projects: network.projects.clone() })
     })
 }
 

@@ -104,7 +104,7 @@ impl Reconciler {
     fn next_pass(&self, ctx: &AgentContext) -> Option<Pass> {
         let state = ctx.lock();
         let assignment = state.assignment.as_ref()?;
-        let pods = isolation::local_pods(assignment, &state.pods);
+        let pods = state.project_pods(assignment);
         let policies = policies::filter(assignment, &state.pods, state.applied.as_ref().map(|(applied, _)| &applied.policies));
         self.lock().assigned.take_if(|assigned| !isolation::is_current(assigned, &pods) || assigned.policies != policies);
         if !*ctx.has_accounts.borrow() && assignment.templates.values().any(|template| template.service_account.is_some()) {

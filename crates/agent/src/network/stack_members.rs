@@ -39,7 +39,8 @@ impl StackMembers {
             reserved.values_mut().for_each(Vec::clear);
             reserved.extend(names.clone());
         }
-        self.pods.extend(current.pods.iter().filter_map(|(id, pod)| Some((*id, Arc::new(member(current, pod)?)))));
+        let in_stacks = current.pods_with(|template| template.stack.is_some());
+        self.pods.extend(in_stacks.filter_map(|(id, pod, _)| Some((id, Arc::new(member(current, pod)?)))));
     }
 
     /// Adds the members and the reserved names to a table for the DNS server.
@@ -95,7 +96,7 @@ mod tests {
             assignment.templates.insert(key.to_owned(), Arc::new(PodTemplate { stack, network, ..testing::template() }));
         }
         let leases = vec![Lease { network: name("back"), number: 1, address: LEASE }];
-        assignment.pods = BTreeMap::from([
+        assignment.pods = model::OrdMap::from_iter([
             (InstanceId(1), PodAssignment { template: "shop".to_owned(), leases, ..testing::pod("web/1", 5) }),
             (InstanceId(2), testing::pod("c1", 6)),
             (InstanceId(3), PodAssignment { template: "host".to_owned(), ..testing::pod("node/1", 7) }),

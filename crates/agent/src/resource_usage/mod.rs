@@ -1,6 +1,7 @@
 //! Measures the resource usage of the server and of its pods, and records its history.
 
 pub mod history;
+mod pace;
 mod recorder;
 mod responses;
 pub mod samples;
@@ -17,6 +18,7 @@ use model::{
     },
     report::ServerUsage,
 };
+use pace::Pace;
 use std::{collections::BTreeSet, fs, path::Path, sync::Arc, time::Duration};
 
 /// How often the server's usage is measured. It equals the interval at which an unchanged report is resent.
@@ -47,7 +49,7 @@ pub fn start(ctx: &Arc<AgentContext>) {
 
 /// Measures the server's usage and the pods' OOM kills periodically, until shutdown.
 async fn run(ctx: Arc<AgentContext>) -> Result<(), String> {
-    let mut before = Ticks::default();
+    let (mut before, mut pace) = (Ticks::default(), Pace::new(MEASURE_INTERVAL));
     loop {
         let own = Arc::clone(&ctx);
         let measure = move || {
@@ -62,13 +64,13 @@ async fn run(ctx: Arc<AgentContext>) -> Result<(), String> {
         }
         update_oom_kills(&ctx).await?;
         ctx.dirty.wake();
-        tokio::time::sleep_until(base::env::next_tick(MEASURE_INTERVAL)).await;
+        pace.wait().await;
     }
 }
 
 /// Samples the resource usage of running pods periodically, until shutdown.
 async fn sample(ctx: Arc<AgentContext>) -> Result<(), String> {
-    let mut recorder = recorder::Recorder::default();
+    let (mut recorder, mut pace) = (recorder::Recorder::default(), Pace::new(samples::SAMPLE_INTERVAL));
     loop {
         let own = Arc::clone(&ctx);
         recorder = Scope::blocking(move || {
@@ -78,7 +80,7 @@ async fn sample(ctx: Arc<AgentContext>) -> Result<(), String> {
             recorder
         })
         .await?;
-        tokio::time::sleep_until(base::env::next_tick(samples::SAMPLE_INTERVAL)).await;
+        pace.wait().await;
     }
 }
 

@@ -1,7 +1,10 @@
 //! Turns the counters of the server, its pods and its sites into samples of the history.
 
 use super::{history::Tree, responses, samples::UsageReading, store::Rows};
-use crate::{engine::context::AgentContext, pod::desired};
+use crate::{
+    engine::{context::AgentContext, state::State},
+    pod::desired,
+};
 use base::sync::IgnorePoison as _;
 use model::{
     InstanceId,
@@ -60,6 +63,7 @@ impl Recorder {
 
     fn add_pods(&mut self, ctx: &AgentContext, reading: &UsageReading, seconds: f32, rows: &mut Rows) {
         self.pods.retain(|id, _| reading.instances.contains(id));
+        let mut pods = Vec::with_capacity(reading.used.len());
         for id in reading.instances.iter().copied() {
             // The counters of a pod that is new since the last sample have started from zero.
             let counters = self.pods.entry(id).or_insert(Counters([self.last_sample.map(|_| 0); column::COUNT]));
@@ -74,8 +78,9 @@ impl Recorder {
                 totals[column::RECEIVED] = counters.advance(column::RECEIVED, received);
                 totals[column::SENT] = counters.advance(column::SENT, sent);
             }
-            workload_row(ctx, id, rows).into_iter().for_each(|row| add(row, &totals));
+            pods.push((id, totals));
         }
+        add_workloads(&ctx.lock(), &pods, rows);
     }
 
     fn read_server(&mut self, state_dir: &Path, seconds: f32) -> [f32; column::COUNT] {
@@ -104,17 +109,23 @@ fn row<'a>(rows: &'a mut Rows, kind: ObjectKind, name: &str) -> &'a mut Row {
 }
 
 fn add(row: &mut Row, totals: &[f32]) {
-    row.add(&Row { cells: totals.iter().map(|total| (*total, 0.0)).collect(), ..Row::default() });
+    row.cells.resize(row.cells.len().max(totals.len()), (0.0, 0.0));
+    row.cells.iter_mut().zip(totals).for_each(|((sum, _), total)| *sum += total);
 }
 
-/// Returns the row of a pod's job or container, and adds the pod's revision to it. A run counts for the job that it is a run of.
-fn workload_row<'a>(ctx: &AgentContext, id: InstanceId, rows: &'a mut Rows) -> Option<&'a mut Row> {
-    let state = ctx.lock();
-    let record = &state.pods.get(&id)?.record;
-    let kind = if desired::is_job(&record.display) { ObjectKind::Job } else { ObjectKind::Container };
-    let row = row(rows, kind, record.run_of.as_ref().map_or(desired::workload(&record.display), |job| job.as_str()));
-    state.desired(id).and_then(|desired| desired.pod.revision).into_iter().for_each(|revision| row.add_revision(revision));
-    Some(row)
+/// Adds each pod's totals and revision to the row of its job or container. A run counts for the job that it is a run of.
+fn add_workloads(state: &State, pods: &[(InstanceId, [f32; column::COUNT])], rows: &mut Rows) {
+    let mut sums: BTreeMap<(bool, &str), Row> = BTreeMap::new();
+    for (id, totals) in pods {
+        let Some(record) = state.pods.get(id).map(|pod| &pod.record) else { continue };
+        let name = record.run_of.as_ref().map_or(desired::workload(&record.display), |job| job.as_str());
+        let sum = sums.entry((desired::is_job(&record.display), name)).or_default();
+        state.desired(*id).and_then(|desired| desired.pod.revision).into_iter().for_each(|revision| sum.add_revision(revision));
+        add(sum, totals);
+    }
+    for ((is_job, name), sum) in sums {
+        row(rows, if is_job { ObjectKind::Job } else { ObjectKind::Container }, name).add(&sum);
+    }
 }
 
 /// Returns the bytes read from and written to all disks. `/proc/vmstat` gives them in KiB.

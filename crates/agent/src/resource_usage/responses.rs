@@ -87,8 +87,12 @@ pub fn collect(ctx: &AgentContext) -> u32 {
 fn web_servers(ctx: &AgentContext) -> Vec<(InstanceId, ProjectId)> {
     let is_router = |file: &ProjectedFile| matches!(file.from, Source::Rendered(_)) && file.path.ends_with(ROUTER_FILE);
     let state = ctx.lock();
+    let has_router = |template: &model::spec::PodTemplate| template.containers.iter().flat_map(|one| &one.files).any(is_router);
+    if !state.assignment.iter().flat_map(|assignment| assignment.templates.values()).any(|template| has_router(template)) {
+        return Vec::new();
+    }
     let running = state.pods.iter().filter(|(_, pod)| pod.is_up()).filter_map(|(id, _)| Some((*id, state.desired(*id)?)));
-    let own = running.filter(|(_, desired)| desired.template.containers.iter().flat_map(|one| &one.files).any(is_router));
+    let own = running.filter(|(_, desired)| has_router(desired.template));
     own.map(|(id, desired)| (id, ProjectId::of(&desired.pod.display))).collect()
 }
 

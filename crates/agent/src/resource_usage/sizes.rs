@@ -7,6 +7,7 @@ use base::{
     supervise::Scope,
     sync::IgnorePoison as _,
 };
+use futures_util::FutureExt as _;
 use model::volume::Role;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -31,10 +32,14 @@ pub async fn run(ctx: Arc<AgentContext>) -> Result<(), String> {
         let (trees, round) = (trees(&ctx), timer());
         due.retain(|tree, at| trees.contains(tree) && *at > round);
         ctx.history.sizes.lock().ignore_poison().retain(|tree, _| trees.contains(tree));
-        for tree in Vec::from_iter(trees.into_iter().filter(|tree| !due.contains_key(tree))) {
-            let (own, measured, begun) = (Arc::clone(&ctx), tree.clone(), timer());
-            Scope::blocking(move || measure(&own, measured)).await?;
-            due.insert(tree, round + ((timer() - begun) * INTERVAL_FACTOR).clamp(INTERVAL_MIN, INTERVAL_MAX));
+        let (own, missing) = (Arc::clone(&ctx), Vec::from_iter(trees.into_iter().filter(|tree| !due.contains_key(tree))));
+        let measure_one = move |tree: Tree| {
+            let begun = own.scope.stopping().now_or_never().is_none().then(timer)?;
+            measure(&own, tree.clone());
+            Some((tree, round + ((timer() - begun) * INTERVAL_FACTOR).clamp(INTERVAL_MIN, INTERVAL_MAX)))
+        };
+        if !missing.is_empty() {
+            due.extend(Scope::blocking(move || Vec::from_iter(missing.into_iter().map_while(measure_one))).await?);
         }
         let pause = ((timer() - round) * PAUSE_FACTOR).min(INTERVAL_MAX);
         tokio::time::sleep_until(next_tick(SAMPLE_INTERVAL).max(timer() + pause)).await;

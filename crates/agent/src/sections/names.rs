@@ -99,7 +99,7 @@ fn follow_demand(ctx: Arc<AgentContext>) -> impl Future<Output = Result<(), Stri
 /// served. That is cheap, because the callback visits only the names that have changed.
 pub fn publish(ctx: &AgentContext, state: &State) {
     let Some(assignment) = &state.assignment else { return };
-    let clients = isolation::dns_clients(assignment, &state.pods);
+    let clients = isolation::dns_clients(assignment, &state.project_pods(assignment));
     let mut names = match (state.withheld.is_empty(), state.stack_members.is_empty() && clients.is_none()) {
         (true, true) => return (ctx.drivers.names)(assignment),
         (true, false) => NameTable::clone(&assignment.names),

@@ -34,7 +34,7 @@ impl Section for Networks {
     }
 
     fn depends_on_pods(&self, state: &State, assignment: &Assignment) -> bool {
-        let pods = isolation::local_pods(assignment, &state.pods);
+        let pods = state.project_pods(assignment);
         state.applied.as_ref().is_some_and(|(applied, _)| !isolation::is_current(applied, &pods))
     }
 

@@ -73,7 +73,7 @@ pub fn assignment(generation: u64) -> Assignment {
             projects: Default::default(),
         },
         networks: BTreeMap::new(),
-        pods: BTreeMap::new(),
+        pods: Default::default(),
         given: BTreeMap::new(),
         templates: BTreeMap::from([("t1".to_owned(), Arc::new(template()))]),
         names: Arc::new(NameTable::default()),

@@ -57,7 +57,9 @@ fn capture<T>(
     let (mut works, mut copiers) = (Vec::new(), Vec::new());
     for disk in disks {
         let (live, work) = (disk.live()?, disk.scratch()?);
-        copiers.push(disk.driver.copier(&live, &work.data)?);
+        let mut copier = disk.driver.copier(&live, &work.data)?;
+        copier.mark_as_snapshot(disk.list(SNAPSHOTS).last().and_then(|newest| disk.snapshot(&newest.name).ok()).as_deref());
+        copiers.push(copier);
         works.push(work);
     }
     copiers.iter_mut().try_for_each(|copier| copier.prepare())?;

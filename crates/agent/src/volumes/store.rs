@@ -4,7 +4,7 @@
 //! ```text
 //! volumes/<name>                    the data, or a link to it
 //! volumes/.store/<name>/            the notes, and the driver's own files
-//!   trees/snapshots/<snapshot>/     a snapshot's data and metadata
+//!   trees/snapshots/<snapshot>/     a snapshot's data and metadata. Snapshots may share files, so nothing may write to them.
 //!   trees/work/                     a snapshot that is being created or deleted
 //!   trees/outgoing-<server>         the consistent state that is being sent to that server
 //!   trees/incoming, trees/copy      the copy being received, and the last complete copy

@@ -15,7 +15,7 @@ use crate::{
 };
 use driver::volume::Copier;
 use model::volume::{
-    AssignedVolume, Role,
+    AssignedVolume, Driver, Role,
     agent_request::{SyncPayload, SyncRequest},
 };
 use std::{
@@ -103,6 +103,10 @@ impl Session<'_> {
         let copiers = disks.iter().map(|disk| disk.driver.copier(&disk.live()?, &disk.tree(&outgoing)));
         let mut copiers = copiers.collect::<io::Result<Vec<_>>>()?;
         let mut sender = Sender::new(self.trees(disks, |disk| Ok(disk.tree(&outgoing)))?, from)?;
+        // The `dir` driver writes the outgoing trees with a local receiver.
+        if self.trees.is_empty() && disks.iter().all(|disk| disk.driver.driver() == Driver::Dir) {
+            sender.mark_source_as_received();
+        }
         let mut streams = Streams::accept(disks, &self.order.to, &sender)?;
         loop {
             wait_for_round(from)?;
@@ -199,6 +203,7 @@ fn preserve_complete_copy(disk: &VolumeStore, copier: &mut Option<Box<dyn Copier
         Some(copier) => copier,
         None => copier.insert(disk.driver.copier(&disk.tree(INCOMING), &disk.tree(COPY))?),
     };
+    copier.mark_source_as_received();
     copier.capture()?;
     copier.flush()?;
     disk.set_note(COMPLETE_COPY_NOTE, &COPY)

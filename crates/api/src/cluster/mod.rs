@@ -7,9 +7,10 @@ pub mod event;
 mod images;
 pub mod index;
 pub mod install;
+pub mod job_summary;
 mod manifests;
+pub mod slot_classes;
 pub mod sso;
 pub mod state;
-pub mod visits;
 
 pub use model::cluster::*;

@@ -14,7 +14,7 @@ use crate::{
     collections::Order as _,
     image::ImageRecord,
     object::ObjectMeta,
-    plan::{ContainerPlan, DeletedJob, JobPlan, Owner, Placement, WorkloadId},
+    plan::{ContainerPlan, DeletedJob, JobPlan, Owner, Placement, Placements, WorkloadId},
     primitives::{
         diff::changed_keys,
         name::{InstanceId, Name},
@@ -110,6 +110,8 @@ pub struct ClusterState {
     pub withdrawn: OrdSet<InstanceId>,
     /// The placement index of this state or of an earlier one. Read it through [`Self::index`].
     pub last_index: PlacementIndex,
+    /// The summaries of large jobs, as of the last [`Self::refresh_summaries`].
+    pub summaries: super::job_summary::JobSummaries,
     /// An earlier planning pass. It makes planning cheaper, and never changes the result.
     pub baseline: Option<Arc<Baseline>>,
 }
@@ -121,6 +123,8 @@ pub struct Baseline {
     pub state: ClusterState,
     /// The workloads that were changing or waiting in that state.
     pub unsettled: BTreeSet<WorkloadId>,
+    /// The classes of the slots in that state, for each job that is planned by slot.
+    pub classes: OrdMap<Name, Arc<super::slot_classes::SlotClasses>>,
 }
 
 /// A port that the kernel forwards to backends, on some or all servers.
@@ -234,16 +238,16 @@ impl ClusterState {
         let jobs = self.job_plans.iter().flat_map(|(name, plan)| plan.placements.iter().map(move |p| (Owner::Job(name), p)));
         let lone = self.container_plans.iter();
         let lone = lone.filter_map(|(name, plan)| plan.placement.as_ref().map(|p| (Owner::Container(name), p)));
-        jobs.chain(lone).inspect(|_| visits::add(1))
+        jobs.chain(lone.inspect(|_| visits::add(1)))
     }
 
     /// Returns the placements of one job or container.
-    pub fn placements_of(&self, owner: Owner<'_>) -> &[Placement] {
+    pub fn placements_of(&self, owner: Owner<'_>) -> Placements<'_> {
         let own = match owner {
-            Owner::Job(name) => self.job_plans.get(name).map(|plan| plan.placements.as_slice()),
-            Owner::Container(name) => self.container_plans.get(name).map(|plan| plan.placement.as_slice()),
+            Owner::Job(name) => self.job_plans.get(name).map(|plan| plan.placements.view()),
+            Owner::Container(name) => self.container_plans.get(name).map(|plan| plan.placement.as_slice().into()),
         };
-        own.inspect(|own| visits::add(own.len())).unwrap_or_default()
+        own.unwrap_or_default()
     }
 
     /// Returns the placements of the job with this name, and then that of the container.

@@ -86,7 +86,7 @@ impl ClusterState {
             }
             (ObjectKind::Container, Some((job, slot))) => {
                 let ((name, plan), slot) = (self.job_plans.get_key_value(job)?, slot.parse::<u32>().ok()?);
-                let newest = plan.placements.iter().filter(|placement| placement.slot == slot).max_by_key(|one| one.id)?;
+                let newest = plan.placements.in_slot(slot).last()?;
                 self.instance_metadata(Owner::Job(name), newest)
             }
             (ObjectKind::Container | ObjectKind::Job, None) => {

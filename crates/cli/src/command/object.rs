@@ -233,7 +233,7 @@ fn format_line(line: &ChangeSet, format: Format) -> Result<String> {
         let text = serde_json::to_string(line).map_err(|error| Error::failed(format!("cannot be written as JSON: {error}")))?;
         return Ok(text + "\n");
     }
-    let row = |ObjectChange { change, metadata }: &ObjectChange| {
+    let row = |ObjectChange { change, metadata, actor }: &ObjectChange| {
         let verb = match change {
             ChangeType::Created => "created",
             ChangeType::Updated => "updated",
@@ -244,7 +244,7 @@ fn format_line(line: &ChangeSet, format: Format) -> Result<String> {
             line.revision,
             metadata.kind.as_str(),
             metadata.name,
-            or_dash(line.actor.as_ref())
+            or_dash(actor.as_ref().or(line.actor.as_ref()))
         )
     };
     Ok(line.changes.iter().map(row).collect())
@@ -257,7 +257,7 @@ mod tests {
     #[test]
     fn a_line_without_changes_is_printed_only_as_json() {
         let metadata = ObjectMeta::new(&ObjectRef::new(ObjectKind::Job, "web"), Uid::random([0; 16]), Timestamp(1));
-        let changes = vec![ObjectChange { change: ChangeType::Created, metadata }];
+        let changes = vec![ObjectChange { change: ChangeType::Created, metadata, actor: None }];
         let line = ChangeSet { revision: 7, actor: Some("root".to_owned()), changes };
         assert_eq!(format_line(&line, Format::Table).unwrap(), "7  created  job       web          root\n");
         let empty = ChangeSet { revision: 8, actor: None, changes: Vec::new() };

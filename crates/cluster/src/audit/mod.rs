@@ -136,6 +136,12 @@ impl Log {
         format!("{}{epoch:012}-{:012}", store_key::AUDIT_PENDING, self.counter.fetch_add(1, Ordering::SeqCst))
     }
 
+    /// Returns the longest prefix of all pending keys so far that follow `appended`. etcd's index keeps deleted keys for minutes,
+    /// and a read visits all those with its prefix.
+    fn pending_prefix(&self, appended: &str, epoch: u64) -> String {
+        self.pending_key(epoch).chars().zip(appended.chars()).take_while(|(new, old)| new == old).map(|(new, _)| new).collect()
+    }
+
     pub fn wake_writer(&self) {
         self.has_work.notify_one();
     }

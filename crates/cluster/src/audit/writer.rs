@@ -24,6 +24,7 @@ const MIN_FREE_BYTES: u64 = 4 << 20;
 /// Runs the writer. Its first pass appends what the previous leader left pending.
 pub async fn run(cluster: Cluster) -> Result<(), String> {
     let (log, mut delay) = (&cluster.0.audit, BATCH_DELAY);
+    let mut appended = store_key::AUDIT_PENDING.to_owned();
     log.wake_writer();
     loop {
         let batch_is_due = async move {
@@ -36,7 +37,7 @@ pub async fn run(cluster: Cluster) -> Result<(), String> {
             () = batch_is_due => {}
         }
         let number = log.counter.load(Ordering::SeqCst);
-        let result = append_all(&cluster).await;
+        let result = append_all(&cluster, &mut appended).await;
         log.flushed.send_replace((number, result.is_ok()));
         delay = if result.is_ok() { BATCH_DELAY } else { RETRY_DELAY };
         if let Err(error) = result {
@@ -46,14 +47,14 @@ pub async fn run(cluster: Cluster) -> Result<(), String> {
     }
 }
 
-async fn append_all(cluster: &Cluster) -> Result<()> {
-    let pending = cluster.read(store_key::AUDIT_PENDING).await?;
-    if pending.is_empty() {
-        return append(cluster, &[]).await;
-    }
+/// `appended` is the key of the last pending record of the previous pass. Records are committed in the order of their keys.
+async fn append_all(cluster: &Cluster, appended: &mut String) -> Result<()> {
+    let pending = cluster.read(&cluster.0.audit.pending_prefix(appended, cluster.leader().epoch())).await?;
+    let Some(last) = pending.last() else { return append(cluster, &[]).await };
     for part in pending.chunks(MAX_QUEUED) {
         append(cluster, part).await?;
     }
+    appended.clone_from(&last.key);
     Ok(())
 }
 

@@ -58,6 +58,11 @@ impl StateCache {
         self.current.borrow().clone()
     }
 
+    /// Returns the current [`CachedState::sequence`].
+    pub(crate) fn sequence(&self) -> u64 {
+        self.current.borrow().sequence
+    }
+
     /// Returns a receiver that is notified whenever the state changes.
     pub fn subscribe(&self) -> watch::Receiver<CachedState> {
         self.current.subscribe()
@@ -102,6 +107,7 @@ impl StateCache {
                     self.acknowledged.wake();
                 }
                 *known = Arc::new(report);
+                cached.state.refresh_summaries();
                 return false;
             }
             previous = Some(cached.state.record_report(Arc::new(report)));

@@ -69,6 +69,7 @@ impl CachedState {
         self.state.refresh_index();
         self.expander.update(&mut self.state);
         self.state.refresh_index();
+        self.state.refresh_summaries();
         self.sequence += 1;
     }
 
@@ -90,22 +91,26 @@ impl CachedState {
         let mut plans = pieces::Assembler::default();
         for (key, value) in changes {
             let (bytes, revision) = value.unzip();
-            match revision {
-                Some(revision) => self.revisions.insert(key.to_owned(), revision),
-                None => self.revisions.remove(key),
-            };
             if pieces::is_plan_key(key) {
                 plans.add(key, bytes)?;
-                continue;
+            } else {
+                self.apply_value(key, bytes)?;
             }
-            self.apply_value(key, bytes)?;
-            let metadata = key.strip_prefix(store_key::METADATA).and_then(|path| self.state.metadata.get_mut(path));
-            if let Some((metadata, revision)) = metadata.zip(revision) {
-                Arc::make_mut(metadata).revision = revision;
+            match revision {
+                Some(revision) => self.set_revision(key, revision),
+                None => drop(self.revisions.remove(key)),
             }
         }
         plans.apply(&mut self.state.job_plans);
         Ok(())
+    }
+
+    /// Sets the revision of a key that exists.
+    pub(crate) fn set_revision(&mut self, key: &str, revision: u64) {
+        self.revisions.insert(key.to_owned(), revision);
+        if let Some(metadata) = key.strip_prefix(store_key::METADATA).and_then(|path| self.state.metadata.get_mut(path)) {
+            Arc::make_mut(metadata).revision = revision;
+        }
     }
 
     fn apply_value(&mut self, key: &str, value: Option<&[u8]>) -> Result<(), DecodeError> {

@@ -72,9 +72,9 @@ impl Latest {
     }
 
     /// Drops written events beyond [`CACHED_EVENTS`]. If writes keep failing, also drops the oldest unwritten events beyond
-    /// [`MAX_EVENTS`].
-    fn trim(&mut self) {
-        let written = self.events.partition_point(|event| event.sequence <= self.written);
+    /// [`MAX_EVENTS`]. An event after `stored` counts as unwritten, so that its replication need not read the file.
+    fn trim(&mut self, stored: u64) {
+        let written = self.events.partition_point(|event| event.sequence <= self.written.min(stored));
         let excess =
             self.events.len().saturating_sub(CACHED_EVENTS).min(written).max(self.events.len().saturating_sub(MAX_EVENTS));
         self.events.drain(..excess);
@@ -125,7 +125,7 @@ impl Events {
                     written = last;
                     let mut latest = self.latest();
                     latest.written = last;
-                    latest.trim();
+                    latest.trim(*self.stored.borrow());
                 }
                 // The events that are still in memory are written on a later attempt.
                 Err(error) => {
@@ -153,7 +153,7 @@ impl Events {
         }
         let (sequence, actor) = (latest.last() + 1, Some(actor.to_string()));
         latest.events.push_back(Event { sequence, at, noun, name, message, reason, object: Some(object), actor, instance });
-        latest.trim();
+        latest.trim(*self.stored.borrow());
         self.last.send_replace(sequence);
     }
 

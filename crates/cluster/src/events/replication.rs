@@ -117,6 +117,7 @@ fn start_copying(cluster: &Cluster, events: &Arc<Events>, scope: &Scope) {
                 tokio::time::sleep(WRITE_RETRY_DELAY).await;
             }
             events.stored.send_replace(last_sequence(&batches));
+            events.latest().trim(last_sequence(&batches));
             tokio::time::sleep(COMMIT_INTERVAL).await;
             let recorded = *events.last.borrow();
             if recorded >= last_sequence(&batches) + BURST_EVENTS {

@@ -55,7 +55,13 @@ impl Cluster {
 
     async fn commit_updates(&self, updates: Vec<PlanUpdate>, mut counter: Option<Counter>) -> Result<PlansCommitted, Error> {
         let (mut committed, mut pending) = (PlansCommitted::default(), VecDeque::from(split_into_commits(updates)));
+        pending.retain(|updates| !updates.is_empty());
         while let Some(mut updates) = pending.pop_front() {
+            let _gate = self.0.planner_gate.lock().await;
+            // The store names only the first guard that fails, so each outdated plan would cost a commit.
+            let (cached, proposed) = (self.cached(), updates.len());
+            updates.retain(|update| update.guards.iter().all(|guard| *guard == cached.guard_unchanged(guard.key())));
+            committed.is_partial |= updates.len() < proposed;
             if updates.is_empty() {
                 continue;
             }
@@ -92,7 +98,6 @@ impl Cluster {
         if let Some(Counter { next, revision }) = counter.as_deref() {
             commit = commit.if_unchanged(store_key::NEXT_INSTANCE, *revision).put(store_key::NEXT_INSTANCE, next.clone());
         }
-        let _gate = self.0.planner_gate.lock().await;
         let revision = self.commit(commit).await?;
         if let Some(counter) = counter {
             counter.revision = revision;

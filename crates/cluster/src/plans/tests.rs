@@ -85,7 +85,7 @@ fn a_change_to_one_slot_writes_the_header_and_one_piece() {
     let old = full_plan(1..2000);
     let edits: [fn(&mut JobPlan); 7] = [
         |plan| plan.placements[500].revision = 2,
-        |plan| drop(plan.placements.remove(500)),
+        |plan| plan.placements.set_slot(500, Vec::new()),
         |plan| plan.placements.push(placement(950_000, 500)),
         |plan| drop(plan.waiting.remove(500)),
         |plan| plan.failures[500].count += 1,
@@ -125,7 +125,7 @@ async fn a_stale_plan_is_left_out_whole_and_stale_ids_are_never_used() {
     let cluster = sample::cluster().await;
     let (stale, other) = (cluster.cached(), full_plan(500..600));
     let mut newer = JobPlan::clone(&stale.state.job_plans["web"]);
-    newer.placements.pop();
+    newer.placements.set_slot(2, Vec::new());
     cluster.transact(&Actor::ROOT, false, |txn| txn.put_job_plan(&name("web"), &newer)).await.unwrap();
     let committed = cluster.commit_plans(&stale, &proposal(400, &[("web", Some(&other)), ("b", Some(&other))])).await.unwrap();
     assert_eq!((Vec::from_iter(committed.written), committed.is_partial), (vec!["b".to_owned()], true));

@@ -43,14 +43,6 @@ impl Transaction {
         Ok(Some(Write::Put { key: cluster.0.audit.pending_key(self.epoch), value: encode(&record)? }))
     }
 
-    /// Announces that the pending record has been committed.
-    pub(super) fn confirm_record(&self, cluster: &Cluster) {
-        if let Some(request) = self.request() {
-            let _ = request.recorded.set(());
-            cluster.0.audit.wake_writer();
-        }
-    }
-
     /// Keeps what a dry run or a failed transaction has staged, for the record at the end of its request.
     pub(super) fn note_uncommitted(&self) {
         if let Some(request) = self.request().filter(|request| self.has_writes() && request.received.operation.is_none()) {

@@ -1,29 +1,35 @@
-//! Runs transactions with optimistic concurrency: stage on the cached state, commit with guards on what was read, and start again
-//! if a guard fails.
+//! Runs transactions: stages each on the state after the earlier ones, commits it in [a group](super::group) with guards on what
+//! was read, and starts again if a guard fails.
 //!
 //! Admission may read any object, for example to find a free port or the users of a secret. A commit is therefore guarded by two
 //! keys that stand for the whole state. [`store_key::LAST_CHANGE`] changes with every commit that changes an object, and
 //! [`store_key::NEXT_INSTANCE`] with every commit that gives an instance a server, an address or ports.
 
-use super::Transaction;
-use crate::{
-    Cluster,
-    codec::{encode, store_error},
-    deposed, is_deposed, keyring,
-    replication::shared_keys,
+use super::{
+    Transaction,
+    group::{Member, Outcome, is_outdated},
 };
+use crate::{CachedState, Cluster, codec::store_error, deposed, is_deposed, keyring, replication::shared_keys};
 use admit::Actor;
-use api::{Error, Reason, Result, cluster::store_key, object::ObjectRef, view::ChangeSummary};
-use std::time::Duration;
-use store::{Commit, Revision, StoreError, Write};
-use tokio::time::timeout;
+use api::{Error, Reason, Result, cluster::store_key, view::ChangeSummary};
+use std::sync::Arc;
+use store::{Commit, Guard, StoreError, Write};
 
 /// The maximum number of attempts at a transaction that conflicts with concurrent writes.
 const MAX_ATTEMPTS: usize = 20;
-/// The number of failed attempts after which a transaction makes the planner wait, so that a busy planner cannot starve it.
-const ATTEMPTS_BESIDE_PLANNER: usize = 2;
-/// The longest wait for the state cache to catch up with the store before a transaction is attempted again.
-const CACHE_LAG_TIMEOUT: Duration = Duration::from_millis(200);
+const UNKNOWN_OUTCOME: &str = "the change may still take effect";
+
+/// One call of [`Cluster::transact`].
+struct Call<'a> {
+    cluster: &'a Cluster,
+    actor: &'a Actor,
+    dry_run: bool,
+    stage: &'a mut (dyn FnMut(&mut Transaction) -> Result<()> + Send),
+    /// The summary of the latest attempt.
+    summary: ChangeSummary,
+    /// The guards that the latest attempt has asked for.
+    required: Vec<Guard>,
+}
 
 /// When a transaction may start.
 enum Start {
@@ -36,7 +42,7 @@ impl Cluster {
     /// Runs `stage` in a transaction and commits the result, unless this is a dry run or nothing was staged. Returns once the
     /// change is durable and visible in the cached state.
     ///
-    /// `stage` runs again after a conflicting write, so it must have no effects outside the transaction.
+    /// `stage` may run several times, also after it has failed, so it must have no effects outside the transaction.
     pub async fn transact(
         &self,
         actor: &Actor,
@@ -94,22 +100,19 @@ impl Cluster {
         if matches!(start, Start::AfterLiveness) {
             self.wait_for_liveness().await;
         }
-        let _turn = self.0.queue.lock().await;
-        for attempt in 0..MAX_ATTEMPTS {
-            let _gate = if attempt < ATTEMPTS_BESIDE_PLANNER { None } else { Some(self.0.planner_gate.lock().await) };
-            let mut txn = Transaction::new(self.cached(), actor, dry_run, self.leader().epoch());
-            let admitted = stage(&mut txn).and_then(|()| txn.admit());
-            if dry_run || admitted.is_err() {
-                txn.note_uncommitted();
-            }
-            admitted?;
-            if let Err(error) = self.check_room()
-                && txn.is_growth_by_user()
-            {
-                return Err(error);
-            }
-            if let Some(summary) = self.finish(txn).await? {
-                return Ok(summary);
+        let mut call = Call { cluster: self, actor, dry_run, stage, summary: ChangeSummary::default(), required: Vec::new() };
+        for _ in 0..MAX_ATTEMPTS {
+            // Boxing keeps the futures of all callers small.
+            let Some(outcome) = Box::pin(call.submit()).await? else { return Ok(call.summary) };
+            let Some(result) = outcome.wait().await else { return Err(self.stopped_during_commit().await) };
+            match result {
+                Ok(revision) => return Ok(ChangeSummary { revision, ..call.summary }),
+                Err(error) if is_outdated(&error, &call.required) => {}
+                Err(error) if is_deposed(&error) => return Err(deposed()),
+                Err(error @ (StoreError::Unavailable(_) | StoreError::Full)) => {
+                    return Err(store_error(error).detail(UNKNOWN_OUTCOME));
+                }
+                Err(error) => return Err(store_error(error)),
             }
         }
         Err(Error::conflict("the cluster was changed by other requests during each attempt to make this change")
@@ -117,43 +120,86 @@ impl Cluster {
             .hint("repeat the command"))
     }
 
-    /// Commits an admitted transaction. Returns `None` if it has to be staged again.
-    async fn finish(&self, txn: Transaction) -> Result<Option<ChangeSummary>> {
-        if !txn.has_writes() {
-            return Ok(Some(ChangeSummary { unchanged: true, ..txn.to_summary() }));
-        }
-        let mut commit = txn.to_commit()?;
-        keyring::fence(self, &txn.base, &mut commit).await?;
-        shared_keys::follow_keyring(self, &mut commit)?;
-        if txn.dry_run {
-            return Ok(Some(ChangeSummary { operation: None, ..txn.to_summary() }));
-        }
-        commit.writes.extend(txn.pending_record(self)?);
-        match self.commit(commit).await {
-            Ok(revision) => Ok(Some(self.acknowledge(txn, revision).await)),
-            Err(error) if is_deposed(&error) => Err(deposed()),
-            Err(StoreError::Refused { key, .. }) if txn.guards.iter().all(|guard| guard.key() != key) => {
-                let _ = timeout(CACHE_LAG_TIMEOUT, self.cache().wait_for_revision(txn.base.state.revision + 1)).await;
-                Ok(None)
+    /// Returns the error for a commit whose manager has stopped. After an orderly stop, the commit has probably succeeded. The
+    /// caller must then undo nothing, so it waits to be cancelled.
+    async fn stopped_during_commit(&self) -> Error {
+        match self.0.ended.get() {
+            Some(error) if is_deposed(error) => {
+                Error::unreachable("this manager is no longer the leader").detail(UNKNOWN_OUTCOME)
             }
-            Err(error @ (StoreError::Unavailable(_) | StoreError::Full)) => {
-                Err(store_error(error).detail("the change may still take effect"))
-            }
-            Err(error) => Err(store_error(error)),
+            Some(error) => store_error(error.clone()).detail(UNKNOWN_OUTCOME),
+            None => std::future::pending().await,
         }
     }
+}
 
-    /// Records a committed transaction's events, and waits until the cached state shows its writes.
-    async fn acknowledge(&self, txn: Transaction, revision: Revision) -> ChangeSummary {
-        let changed = ChangeSummary { revision, ..txn.to_summary() };
-        txn.confirm_record(self);
-        for (object, reason, message) in txn.events {
-            let metadata = txn.staged.state.metadata_of(&object).or_else(|| txn.base.state.metadata_of(&object));
-            let uid = metadata.map(|metadata| metadata.uid);
-            self.events().record(&txn.actor, ObjectRef { uid, ..object }, reason, message);
+impl Call<'_> {
+    /// Stages the transaction and adds it to a group. Returns `None` if there is nothing to commit. That answer, like a refusal, is
+    /// always based on a committed state, which includes the transactions that were queued earlier.
+    async fn submit(&mut self) -> Result<Option<Outcome>> {
+        let cluster = self.cluster;
+        let sequence = cluster.cache().sequence();
+        let mut queue = cluster.0.queue.lock().await;
+        if let Some(group) = &mut queue.open
+            && let Some(state) = group.state_for_next(sequence)
+        {
+            let member = if self.dry_run { None } else { self.stage_on(Some(state)).await.ok().flatten() };
+            match member {
+                Some(member) if group.accepts(&member) => return Ok(Some(group.add(member))),
+                Some(_) => {}
+                // The transaction will probably write nothing, so it lets the group grow while it waits.
+                None => {
+                    let earlier = group.outcome.clone();
+                    drop(queue);
+                    earlier.wait().await;
+                    queue = cluster.0.queue.lock().await;
+                    if self.stage_on(None).await?.is_none() {
+                        return Ok(None);
+                    }
+                }
+            }
         }
-        self.cache().wait_for_revision(revision).await;
-        changed
+        queue.flush().await;
+        if self.dry_run {
+            return self.stage_on(None).await.map(|_| None);
+        }
+        let planner_gate = Arc::clone(&cluster.0.planner_gate).lock_owned().await;
+        Ok(self.stage_on(None).await?.map(|member| queue.open_group(cluster, planner_gate).add(member)))
+    }
+
+    /// Stages and admits the transaction on a group's state, or else on the cached one. Returns what there is to commit.
+    async fn stage_on(&mut self, tentative: Option<CachedState>) -> Result<Option<Member>> {
+        let (cluster, is_tentative) = (self.cluster, tentative.is_some());
+        let base = tentative.unwrap_or_else(|| cluster.cached());
+        let mut txn = Transaction::new(base, self.actor, self.dry_run, cluster.leader().epoch());
+        txn.tentative = is_tentative.then(Arc::default);
+        let admitted = (self.stage)(&mut txn).and_then(|()| txn.admit());
+        if !is_tentative && (self.dry_run || admitted.is_err()) {
+            txn.note_uncommitted();
+        }
+        admitted?;
+        if txn.tentative.as_ref().is_some_and(|abandoned| abandoned.get().is_some()) {
+            return Ok(None);
+        }
+        if let Err(error) = cluster.check_room()
+            && txn.is_growth_by_user()
+        {
+            return Err(error);
+        }
+        (self.summary, self.required) = (txn.to_summary(), txn.guards.clone());
+        if !txn.has_writes() {
+            self.summary.unchanged = true;
+            return Ok(None);
+        }
+        let mut commit = txn.to_commit();
+        keyring::fence(cluster, &txn.base, &mut commit).await?;
+        shared_keys::follow_keyring(cluster, &mut commit)?;
+        if self.dry_run {
+            self.summary.operation = None;
+            return Ok(None);
+        }
+        commit.writes.extend(txn.pending_record(cluster)?);
+        Ok(Some(Member { request: txn.request(), txn, commit }))
     }
 }
 
@@ -164,7 +210,7 @@ impl Transaction {
         changed
     }
 
-    fn to_commit(&self) -> Result<Commit> {
+    fn to_commit(&self) -> Commit {
         // The planner changes plans without changing either key that stands for the whole state, so written keys are guarded too.
         let written = self.writes.keys().map(String::as_str).filter(|key| !key.starts_with(store_key::METADATA));
         let read = [store_key::LAST_CHANGE, store_key::NEXT_INSTANCE].into_iter().chain(written);
@@ -173,6 +219,6 @@ impl Transaction {
             Some(value) => Write::Put { key: key.clone(), value: value.clone() },
             None => Write::Delete { key: key.clone() },
         });
-        Ok(Commit { guards, writes: writes.collect() }.put(store_key::LAST_CHANGE, encode(&self.actor.to_string())?))
+        Commit { guards, writes: writes.collect() }
     }
 }

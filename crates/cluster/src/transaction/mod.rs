@@ -6,6 +6,7 @@
 mod audited;
 mod changed;
 mod commit;
+mod group;
 mod growth;
 mod metadata;
 mod projects;
@@ -15,6 +16,8 @@ mod stored;
 #[cfg(test)]
 mod tests;
 
+pub use group::PausedTransactions;
+pub(crate) use group::Queue;
 pub use stored::Stored;
 
 use crate::{CachedState, clock, codec::encode, plans::pieces};
@@ -28,13 +31,18 @@ use api::{
 };
 use bytes::Bytes;
 use serde::Serialize;
-use std::{collections::BTreeMap, sync::OnceLock};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, OnceLock},
+};
 use store::{Guard, Revision};
 
 /// A set of staged changes that are committed together or not at all.
 pub struct Transaction {
     actor: Actor,
     dry_run: bool,
+    /// Present if `base` includes uncommitted writes of other transactions, and set if the attempt has been abandoned.
+    tentative: Option<Arc<OnceLock<()>>>,
     now: Timestamp,
     epoch: u64,
     /// The state that the transaction started from.
@@ -57,6 +65,7 @@ impl Transaction {
         Self {
             actor: actor.clone(),
             dry_run,
+            tentative: None,
             now: clock::now(),
             epoch,
             staged: base.clone(),
@@ -78,6 +87,12 @@ impl Transaction {
     /// Whether the transaction will not be committed.
     pub const fn is_dry_run(&self) -> bool {
         self.dry_run
+    }
+
+    /// Abandons this attempt if its state includes uncommitted writes of other transactions, and returns whether it does. The
+    /// transaction is then staged again on the committed state. Call it before anything from the state leaves the transaction.
+    pub fn abandon_if_tentative(&self) -> bool {
+        self.tentative.as_ref().map(|abandoned| abandoned.set(())).is_some()
     }
 
     /// Returns the time on the cluster's clock at which this attempt started.
@@ -246,7 +261,7 @@ impl Transaction {
         let mut base = self.cached();
         base.state = assumed;
         base.mark_changed();
-        let mut trial = Self::new(base, &self.actor, true, self.epoch);
+        let mut trial = Self { tentative: self.tentative.clone(), ..Self::new(base, &self.actor, true, self.epoch) };
         stage(&mut trial)?;
         trial.admit()
     }
@@ -265,7 +280,7 @@ impl Transaction {
             admit::limits::check_instances(&self.base.state, &self.view().state)?;
         }
         if !self.trial.is_empty() {
-            self.trial.run(&self.view().state, self.now)?;
+            self.trial.run_after(&self.base.state, &self.view().state, self.now)?;
         }
         Ok(())
     }

@@ -17,7 +17,7 @@ use store::{Commit, Store, Write};
 static ROOT: Actor = Actor::ROOT;
 
 /// Returns a job with one instance that needs this much memory, in megabytes. Each sample server has a gigabyte.
-fn job(name: &str, memory: u64) -> JobSpec {
+pub(super) fn job(name: &str, memory: u64) -> JobSpec {
     let container = json!({"name": "main", "image": {"name": "web", "digest": "sha256:00"}, "limits": {"memory": memory << 20}});
     let job = json!({
         "name": name, "count": 1, "revision": 1, "created": 9, "template": {"containers": [container]},
@@ -26,11 +26,11 @@ fn job(name: &str, memory: u64) -> JobSpec {
     api::json::from_value(job).unwrap()
 }
 
-fn metadata(cluster: &Cluster, job: &str) -> Option<ObjectMeta> {
+pub(super) fn metadata(cluster: &Cluster, job: &str) -> Option<ObjectMeta> {
     cluster.state().metadata_of(&ObjectRef::new(ObjectKind::Job, job))
 }
 
-async fn open() -> (Cluster, Arc<dyn Store>) {
+pub(super) async fn open() -> (Cluster, Arc<dyn Store>) {
     let store = sample::store().await;
     (sample::open(store.clone(), &Scope::new()).await, store)
 }

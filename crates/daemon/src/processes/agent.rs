@@ -46,6 +46,7 @@ fn runtime_options() -> runtime::Options {
         state_dir: config::state_path("pods"),
         log_dir: config::state_path("pod-logs"),
         cgroup_parent: CGROUP.to_owned(),
+        volatile: false,
         shim: self_command("shim"),
     }
 }
@@ -64,6 +65,7 @@ fn build_options() -> runtime::Options {
         state_dir: config::state_path("builds/pods"),
         log_dir: config::state_path("builds/pod-logs"),
         cgroup_parent: BUILDS_CGROUP.to_owned(),
+        volatile: true,
         shim: self_command("shim"),
     }
 }

@@ -66,7 +66,14 @@ fn attached_pods(assignment: &Assignment) -> Vec<Vec<Ipv4Addr>> {
         let is_in_default = assignment.templates.get(&pod.template).is_some_and(|own| own.network == NetworkMode::Cluster);
         pod.leases.iter().map(|lease| lease.address).chain(is_in_default.then_some(pod.address)).collect()
     };
-    assignment.pods.values().filter(|pod| assignment.names.covered.is_some() && !pod.leases.is_empty()).map(addresses).collect()
+    assignment
+        .names
+        .covered
+        .iter()
+        .flat_map(|_| assignment.pods.values())
+        .filter(|pod| !pod.leases.is_empty())
+        .map(addresses)
+        .collect()
 }
 
 async fn serve(

@@ -228,6 +228,11 @@ impl Runtime for FakeRuntime {
 }
 
 impl Adjust for FakeRuntime {
+    fn observe_pod(&self, id: InstanceId) -> Result<Option<PodStatus>> {
+        self.faults.enter("observe", id)?;
+        Ok(lock(&self.state).pods.get(&id).map(|(_, status)| status.clone()))
+    }
+
     fn prepare(&self, pod: &PodRun) -> Result<PodStatus> {
         self.faults.enter("prepare", pod.id)?;
         let mut state = lock(&self.state);

@@ -154,7 +154,7 @@ impl<'a> TemplateSlot<'a> {
     }
 
     pub fn has_instance(&self) -> bool {
-        self.template.plan().is_some_and(|plan| plan.placements.iter().any(|one| one.slot == self.number))
+        self.template.plan().is_some_and(|plan| !plan.placements.in_slot(self.number).is_empty())
     }
 
     /// Whether the slot's own volume exists, or may exist on a server that has not reported it.

@@ -59,7 +59,7 @@ impl Fixture {
         let mut fixture = Self {
             manifest: Manifest { document, ..Manifest::default() },
             job: JobSpec::new(names::job(kind, "web").unwrap().into_unqualified(), template("old"), START),
-            plan: JobPlan { placements: vec![placement(1, 1)], ..JobPlan::default() },
+            plan: JobPlan { placements: vec![placement(1, 1)].into(), ..JobPlan::default() },
             report: json!({"phase": "running", "health": "healthy"}),
             now: START,
         };
@@ -151,7 +151,7 @@ fn slot_has_one_pod_and_is_updated_when_its_old_instance_stops() {
     assert!(web.list(Kind::StatefulSet)[0]["status"]["updatedReplicas"].is_null());
     web.plan.placements[0].wanted = Wanted::Stop;
     assert_eq!(web.list(Kind::StatefulSet)[0]["status"]["updatedReplicas"], 1);
-    web.plan.placements.pop();
+    web.plan.placements.retain(|one| one.id != InstanceId(2));
     assert!(web.list(Kind::Pod)[0]["metadata"]["deletionTimestamp"].is_string());
 }
 

@@ -5,6 +5,7 @@ pub mod delta;
 pub mod holders;
 mod peers;
 pub mod sections;
+pub mod server_list;
 pub mod vservices;
 
 pub use backend::Backend;
@@ -30,7 +31,7 @@ use crate::{
     spec::{HealthCheck, PodTemplate, Power, Protocol, Spread},
     volume::AssignedVolume,
 };
-use imbl::OrdMap;
+use imbl::{OrdMap, ordmap::DiffItem};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{
@@ -57,7 +58,8 @@ pub struct Assignment {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub networks: BTreeMap<Name, Segment>,
     /// Every pod that should exist on the server. The agent stops and removes any other pod that Roost created.
-    pub pods: BTreeMap<InstanceId, PodAssignment>,
+    #[schemars(with = "BTreeMap<InstanceId, PodAssignment>")]
+    pub pods: OrdMap<InstanceId, PodAssignment>,
     /// Whether the server had been declared lost. Pods that still run there but are not in `pods` have already been replaced, and
     /// must be stopped without delay.
     #[serde(default)]
@@ -90,6 +92,25 @@ pub struct Assignment {
 }
 
 impl Assignment {
+    /// Returns the pods that were added, changed or removed since `old`. The pods that the two share in memory are not read.
+    pub fn changed_pods(&self, old: Option<&Self>) -> BTreeSet<InstanceId> {
+        let Some(old) = old else { return self.pods.keys().copied().collect() };
+        let ids = old.pods.diff(&self.pods).map(|item| match item {
+            DiffItem::Add(id, _) | DiffItem::Update { new: (id, _), .. } | DiffItem::Remove(id, _) => *id,
+        });
+        ids.collect()
+    }
+
+    /// Returns the pods whose template is selected. It reads no pod unless there is such a template.
+    pub fn pods_with(
+        &self,
+        is_selected: fn(&PodTemplate) -> bool,
+    ) -> impl Iterator<Item = (InstanceId, &PodAssignment, &PodTemplate)> {
+        let pods = self.templates.values().any(|template| is_selected(template)).then_some(&self.pods);
+        let all = pods.into_iter().flatten().filter_map(|(id, pod)| Some((*id, pod, &**self.templates.get(&pod.template)?)));
+        all.filter(move |(_, _, template)| is_selected(template))
+    }
+
     /// Returns the epoch of the leader that sent this assignment.
     pub const fn epoch(&self) -> u64 {
         self.generation >> EPOCH_SHIFT

@@ -118,10 +118,8 @@ impl Assignment {
 
     /// Returns the addresses and the allow list of each pod that has such a list.
     fn allow_lists(&self) -> impl Iterator<Item = (Ipv4Addr, &[Lease], &[Ipv4Net])> {
-        self.pods.values().filter_map(|pod| {
-            let allow = &self.templates.get(&pod.template)?.allow;
-            (!allow.is_empty()).then_some((pod.address, pod.leases.as_slice(), allow.as_slice()))
-        })
+        let pods = self.pods_with(|template| !template.allow.is_empty());
+        pods.map(|(_, pod, template)| (pod.address, pod.leases.as_slice(), template.allow.as_slice()))
     }
 
     fn image_digests(&self) -> BTreeSet<&str> {

@@ -8,3 +8,4 @@ pub mod server;
 pub mod store_key;
 pub mod transfer;
 pub mod upgrade;
+pub mod visits;

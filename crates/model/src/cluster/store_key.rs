@@ -118,8 +118,8 @@ pub const RELEASED_MACHINES: &str = "released-machine/";
 pub const STACKS: &str = "stack/";
 /// The encrypted objects of a stack's revision, by stack and number: `stack-revision/shop/3`.
 pub const STACK_REVISIONS: &str = "stack-revision/";
-/// The key of the actor that last changed an object (a string). Every transaction writes this key and is conditional on it, so no
-/// two transactions commit from the same state.
+/// The key of the actors that last changed objects (`cluster::feed::Actors`). Every commit of transactions writes this key and is
+/// conditional on it, so no two are made from the same state.
 pub const LAST_CHANGE: &str = "last-change";
 /// The key of the cluster's certificate authority. Its certificate and private key are sealed in the manager's state directory.
 pub const AUTHORITY: &str = "authority";

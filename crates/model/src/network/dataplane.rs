@@ -7,7 +7,7 @@ pub use crate::network::segment::{
 pub use crate::network::wireguard::{TUNNEL_RANGE, tunnel_address};
 
 use crate::{
-    assignment::{Route, StackRedirects},
+    assignment::{Peers, Route, StackRedirects},
     network::{
         ipv6::Prefix,
         mesh::Mesh,
@@ -19,7 +19,11 @@ use crate::{
     spec::{NetworkMode, Protocol},
 };
 use serde::{Deserialize, Serialize};
-use std::net::{IpAddr, Ipv4Addr};
+use std::{
+    net::{IpAddr, Ipv4Addr},
+    ops::Deref,
+    sync::{Arc, OnceLock},
+};
 
 /// All network state that Roost manages in one server's kernel, except the pods' own links.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,7 +53,7 @@ pub struct Dataplane {
     pub fences: std::collections::BTreeMap<Ipv4Addr, Vec<ipnet::Ipv4Net>>,
     /// The firewall between projects. `None` in a cluster without projects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub projects: Option<std::sync::Arc<super::isolation::ProjectFilter>>,
+    pub projects: Option<Arc<super::isolation::ProjectFilter>>,
     /// The pods that policies select, including those that are being removed.
     #[serde(default, skip_serializing_if = "super::policies::PolicyFilter::is_empty")]
     pub policies: super::policies::PolicyFilter,
@@ -94,7 +98,61 @@ pub struct Overlay {
     #[serde(default)]
     pub kind: NetworkType,
     /// Other servers.
-    pub remotes: Vec<Remote>,
+    pub remotes: Remotes,
+}
+
+/// The remote ends of the tunnel, in order of number. Cheap to create, clone and compare, because a list that comes from an
+/// assignment's peers is computed when it is first read.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(from = "Vec<Remote>", into = "Vec<Remote>")]
+pub struct Remotes {
+    peers: Option<Peers>,
+    list: Arc<OnceLock<Vec<Remote>>>,
+}
+
+impl Deref for Remotes {
+    type Target = [Remote];
+
+    fn deref(&self) -> &[Remote] {
+        self.list.get_or_init(|| {
+            let mut list = Vec::from_iter(self.peers.iter().flat_map(Peers::iter).map(|peer| Remote {
+                number: peer.number,
+                underlay: peer.underlay,
+                address: peer.subnet.network(),
+                mac: tunnel_mac(peer.number),
+                subnet: peer.subnet,
+                key: peer.key,
+            }));
+            list.sort_unstable();
+            list
+        })
+    }
+}
+
+impl PartialEq for Remotes {
+    fn eq(&self, other: &Self) -> bool {
+        self.peers.as_ref().zip(other.peers.as_ref()).map_or_else(|| **self == **other, |(own, other)| own == other)
+    }
+}
+
+impl Eq for Remotes {}
+
+impl From<Peers> for Remotes {
+    fn from(peers: Peers) -> Self {
+        Self { peers: Some(peers), list: Arc::default() }
+    }
+}
+
+impl From<Vec<Remote>> for Remotes {
+    fn from(list: Vec<Remote>) -> Self {
+        Self { peers: None, list: Arc::new(list.into()) }
+    }
+}
+
+impl From<Remotes> for Vec<Remote> {
+    fn from(remotes: Remotes) -> Self {
+        remotes.to_vec()
+    }
 }
 
 impl Overlay {

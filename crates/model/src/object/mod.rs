@@ -206,6 +206,9 @@ pub struct ObjectChange {
     pub change: ChangeType,
     /// The object's metadata after the commit, or before it if the object was deleted.
     pub metadata: ObjectMeta,
+    /// The caller or component that made this change. It is present only if the line has the changes of several.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub actor: Option<String>,
 }
 
 /// One line of the change feed: everything that one commit changed.
@@ -213,7 +216,7 @@ pub struct ObjectChange {
 pub struct ChangeSet {
     /// The commit's revision. A watch that resumes from it continues with the next commit.
     pub revision: u64,
-    /// The caller or component that made the change. It is absent if there are no changes.
+    /// The caller or component that made the changes. It is absent if there are none, or if each change names its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub actor: Option<String>,
     /// The changed objects. A line without any only tells the watcher how far it has got.

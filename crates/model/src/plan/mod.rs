@@ -3,11 +3,13 @@
 
 mod piece;
 mod reason;
+mod slot_list;
 mod split;
 mod wait_reason;
 
 pub use piece::{PlanPiece, SLOTS_PER_PIECE};
 pub use reason::{PlacementReason, ReplacementCause, ServerChoice};
+pub use slot_list::{SlotEntry, SlotList, SlotView};
 pub use split::PlanPieces;
 pub use wait_reason::{DependencyState, Exclusion, Shortage, WaitReason, WaitReasons};
 
@@ -53,6 +55,19 @@ pub struct Placement {
     pub power: InstancePower,
 }
 
+impl SlotEntry for Placement {
+    fn slot(&self) -> u32 {
+        self.slot
+    }
+
+    fn rank(&self) -> u64 {
+        self.id.0
+    }
+}
+
+/// The placements of one job or container, by slot and then by id.
+pub type Placements<'a> = SlotView<'a, Placement>;
+
 /// The stops and starts that the planner has ordered for a job's persistent instance.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InstancePower {
@@ -74,6 +89,16 @@ impl InstancePower {
 }
 
 impl JobSpec {
+    /// Returns the spec with a count of 0 and no timetable. No placed instance depends on either.
+    pub fn for_instances(&self) -> Self {
+        Self { count: 0, timetable: None, ..self.clone() }
+    }
+
+    /// Whether the two specs differ at most in what [`Self::for_instances`] leaves out.
+    pub fn has_same_instances(&self, other: &Self) -> bool {
+        std::ptr::eq(self, other) || self.for_instances() == other.for_instances()
+    }
+
     /// Whether an instance has to be started again, and the planner has not ordered that yet.
     pub fn awaits_start(&self, one: &Placement) -> bool {
         let is_requested = || self.request_for(one.id).is_some_and(|request| request.restarts > one.power.restarts);
@@ -188,7 +213,7 @@ pub enum Wanted {
 pub struct JobPlan {
     /// The job's old and new instances. Each slot (replica number) has at most one in the state `Run`, or two while one replaces
     /// the other.
-    pub placements: Vec<Placement>,
+    pub placements: SlotList<Placement>,
     /// The slots (replica numbers) that have no running instance, each with the reasons.
     #[serde(default)]
     pub waiting: Vec<Waiting>,

@@ -7,7 +7,7 @@ use super::{
     Completed, Home, InstancePower, JobPlan, Lease, Placement, PlacementReason, ReadyInstance, SlotFailures, WaitReason,
     WaitReasons, Waiting, Wanted,
 };
-use crate::{InstanceId, Name, Timestamp};
+use crate::{InstanceId, Name, Timestamp, collections::Order as _};
 use serde::{Deserialize, Serialize};
 
 /// The number of slots in a piece. It is part of the stored format.
@@ -85,7 +85,9 @@ impl From<&JobPlan> for Rows {
             ..Self::default()
         };
         let (mut last_id, mut last_time) = (0, 0);
-        for (row, placement) in plan.placements.iter().enumerate() {
+        let mut by_id: Vec<&Placement> = plan.placements.iter().collect();
+        by_id.order_by_key(|placement| placement.id);
+        for (row, placement) in by_id.into_iter().enumerate() {
             let Placement { id, slot, server, address, revision, wanted, placed, reason, leases, power } = placement;
             rows.power.extend((!power.is_default()).then_some((row, power.off, power.restarts)));
             let (id_step, time_step) = (id.0.wrapping_sub(last_id), placed.0.wrapping_sub(last_time) as i64);
@@ -119,26 +121,26 @@ impl TryFrom<Rows> for PlanPiece {
                 .collect(),
             ..JobPlan::default()
         };
-        let (mut id, mut placed) = (InstanceId(0), Timestamp(0));
+        let (mut id, mut placed, mut placements) = (InstanceId(0), Timestamp(0), Vec::new());
         for (id_step, slot, server, address, revision, wanted, time_step, reason) in rows.placements {
             (id.0, placed.0) = (id.0.wrapping_add(id_step), placed.0.wrapping_add_signed(time_step));
             let (address, wanted, reason) = (address.into(), look_up(&WANTED, wanted)?, look_up(&rows.reasons, reason)?);
             let (leases, power) = Default::default();
-            plan.placements.push(Placement { id, slot, server, address, revision, wanted, placed, reason, leases, power });
+            placements.push(Placement { id, slot, server, address, revision, wanted, placed, reason, leases, power });
         }
         for (row, off, restarts) in rows.power {
-            plan.placements.get_mut(row).ok_or(BAD_POSITION)?.power = InstancePower { off, restarts };
+            placements.get_mut(row).ok_or(BAD_POSITION)?.power = InstancePower { off, restarts };
         }
         for (row, network, number, address) in rows.leases {
             let lease = Lease { network: look_up(&rows.names, network)?, number, address: address.into() };
-            plan.placements.get_mut(row).ok_or(BAD_POSITION)?.leases.push(lease);
+            placements.get_mut(row).ok_or(BAD_POSITION)?.leases.push(lease);
         }
         for (slot, reasons, after, paused) in rows.waiting {
             let reasons = WaitReasons(reasons.into_iter().map(|at| look_up(&rows.waits, at)).collect::<Result<_, _>>()?);
             let after = after.map(|name| look_up(&rows.names, name)).transpose()?;
             plan.waiting.push(Waiting { slot, reasons, after, paused });
         }
-        Ok(Self(plan))
+        Ok(Self(JobPlan { placements: placements.into(), ..plan }))
     }
 }
 

@@ -1,13 +1,13 @@
 //! Splits a job's plan into a header and pieces, and assembles it again.
 
-use super::{Completed, Home, JobPlan, Placement, PlanPiece, ReadyInstance, SLOTS_PER_PIECE, SlotFailures, Waiting};
-use crate::collections::Order as _;
+use super::{Completed, Home, JobPlan, PlanPiece, ReadyInstance, SLOTS_PER_PIECE, SlotFailures, SlotList, Waiting};
+use crate::{cluster::visits, collections::Order as _};
 use std::collections::BTreeMap;
 
 /// Pieces of one plan by their number. An empty piece stands for one that is deleted.
 pub type PlanPieces = BTreeMap<u32, PlanPiece>;
 
-/// An entry of one of a plan's lists.
+/// An entry of one of a plan's plain lists.
 trait Entry: Clone + PartialEq {
     /// Returns the number of the piece that holds the entry.
     fn piece(&self) -> u32;
@@ -34,19 +34,20 @@ macro_rules! lists {
         })*
 
         impl JobPlan {
-            /// Puts the lists in the order in which they are read from the store: placements by id, and the others by slot.
+            /// Puts the lists in the order in which they are read from the store: ready instances by id, and the others by slot.
             pub fn sort(&mut self) {
                 $(sort(&mut self.$list);)*
             }
 
             /// Whether any list has an entry.
             pub fn has_entries(&self) -> bool {
-                $(!self.$list.is_empty())||*
+                !self.placements.is_empty() $(|| !self.$list.is_empty())*
             }
 
             /// Returns the plan without its lists.
             pub fn header(&self) -> Self {
                 Self {
+                    placements: SlotList::default(),
                     $($list: Vec::new(),)*
                     rollout: self.rollout.clone(),
                     last_failure: self.last_failure.clone(),
@@ -62,20 +63,25 @@ macro_rules! lists {
             pub fn changed_pieces(&self, old: &Self) -> PlanPieces {
                 let mut pieces = PlanPieces::new();
                 $(mark_changed(&old.$list, &self.$list, &mut pieces);)*
+                for slot in old.placements.changed_slots(&self.placements) {
+                    pieces.entry(slot / SLOTS_PER_PIECE).or_default();
+                }
+                pieces.iter_mut().for_each(|(number, piece)| piece.0.placements.copy_piece(*number, &self.placements));
                 $(fill(&self.$list, &mut pieces);)*
                 pieces
             }
 
             /// Returns this plan with another header, and with these pieces replaced.
             pub fn with_pieces(&self, header: &Self, mut pieces: PlanPieces) -> Self {
-                Self { $($list: replace(&self.$list, &mut pieces),)* ..header.header() }
+                let mut placements = self.placements.clone();
+                pieces.iter().for_each(|(number, piece)| placements.copy_piece(*number, &piece.0.placements));
+                Self { placements, $($list: replace(&self.$list, &mut pieces),)* ..header.header() }
             }
         }
     };
 }
 
 lists! {
-    placements: Placement, by |entry| entry.id.0;
     waiting: Waiting, by |entry| entry.slot.into();
     failures: SlotFailures, by |entry| entry.slot.into();
     homes: Home, by |entry| entry.slot.into();
@@ -92,6 +98,7 @@ fn sort<T: Entry>(list: &mut [T]) {
 
 /// Adds an empty piece for each entry that only one of the lists has.
 fn mark_changed<T: Entry>(old: &[T], new: &[T], pieces: &mut PlanPieces) {
+    visits::add(old.len().max(new.len()));
     let mut old = old.iter().peekable();
     let mut mark = |entry: &T| {
         pieces.entry(entry.piece()).or_default();
@@ -117,6 +124,7 @@ fn fill<T: Entry>(list: &[T], pieces: &mut PlanPieces) {
 
 /// Merges the entries of `pieces` with those of `old` that belong to other pieces.
 fn replace<T: Entry>(old: &[T], pieces: &mut PlanPieces) -> Vec<T> {
+    visits::add(old.len());
     let mut fresh: Vec<T> = pieces.values_mut().flat_map(|piece| std::mem::take(T::list(&mut piece.0))).collect();
     sort(&mut fresh);
     let kept: Vec<&[T]> =

@@ -167,7 +167,7 @@ fn ensure_direct(netlink: &Netlink, dataplane: &Dataplane, underlay: Option<&Lin
         _ => None,
     });
     let own = dataplane.overlay.iter().filter(|overlay| overlay.kind == NetworkType::Routed);
-    let own = own.flat_map(|overlay| &overlay.remotes).map(|remote| (DIRECT_TABLE, remote.subnet.trunc(), remote.underlay));
+    let own = own.flat_map(|overlay| overlay.remotes.iter()).map(|remote| (DIRECT_TABLE, remote.subnet.trunc(), remote.underlay));
     let wanted = further.flatten().chain(own).filter_map(|(table, to, via)| match via {
         IpAddr::V4(via) => Some(Path { table, to, via }),
         IpAddr::V6(_) => None,

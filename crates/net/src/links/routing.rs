@@ -92,7 +92,7 @@ impl Paths {
         if matches!(overlay.kind, NetworkType::Routed | NetworkType::Bgp) {
             paths.policies.insert(direct_rule(range));
         }
-        for remote in &overlay.remotes {
+        for remote in overlay.remotes.iter() {
             let table = RETURN_TABLES + u32::from(remote.number);
             paths.neighbours.insert((remote.address, remote.mac));
             paths.forwarding.insert((remote.mac, overlay.destination(remote)));
@@ -203,7 +203,7 @@ mod tests {
             mac: tunnel_mac(1),
             number: 1,
             kind: Default::default(),
-            remotes,
+            remotes: remotes.into(),
         }
     }
 

@@ -351,13 +351,15 @@ fn index(netlink: &Netlink, name: &str) -> Result<u32> {
 /// Builds one request that creates a veth pair, with one end on the host and the other in the pod's namespace. The pod's MAC
 /// address is derived from its IP address, so that ARP entries for an earlier pod with that address stay valid.
 fn veth_request(namespace: &Namespace, interface: &PodInterface<'_>, mtu: u32) -> Request {
+    // By default the kernel creates a queue for each processor, and then waits for an RCU grace period to disable all but one.
+    let common = [LinkAttribute::Mtu(mtu), LinkAttribute::NumTxQueues(1), LinkAttribute::NumRxQueues(1)];
     let mut peer = LinkMessage::default();
     peer.attributes.push(LinkAttribute::IfName(interface.inside.clone()));
     peer.attributes.push(LinkAttribute::Address(address_mac(interface.address).to_vec()));
-    peer.attributes.push(LinkAttribute::Mtu(mtu));
+    peer.attributes.extend(common.clone());
     peer.attributes.push(LinkAttribute::NetNsFd(namespace.file.as_raw_fd()));
     let mut message = new_link(&interface.host, InfoKind::Veth, Some(InfoData::Veth(InfoVeth::Peer(peer))));
-    message.attributes.push(LinkAttribute::Mtu(mtu));
+    message.attributes.extend(common);
     link_request(format!("add link {}", interface.host), message, NLM_F_CREATE | NLM_F_EXCL)
 }
 

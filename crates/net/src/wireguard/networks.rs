@@ -31,7 +31,7 @@ fn link(dataplane: &Dataplane, outer: u32) -> Option<WireGuardLink> {
         longest = longest.min(encrypted_mtu(outer, overlay.remotes.iter().map(|remote| remote.underlay)));
         addresses.push(overlay.source().into());
         // A server without a known key runs another version of Roost, and cannot be a peer.
-        for remote in &overlay.remotes {
+        for remote in overlay.remotes.iter() {
             remote
                 .key
                 .into_iter()
@@ -167,7 +167,7 @@ mod tests {
             mac: tunnel_mac(1),
             number: 1,
             kind,
-            remotes: vec![remote(2, Some(PublicKey([2; 32]))), remote(3, None)],
+            remotes: vec![remote(2, Some(PublicKey([2; 32]))), remote(3, None)].into(),
         };
         let with = |kind| Dataplane { overlay: Some(overlay(kind)), ..dataplane(&[segment(7, &[("10.7.2.0/24", 2)])]) };
         let all = ["192.168.0.2:51820 [198.18.0.2/32, 10.7.2.0/24]", "[198.18.0.1/32, 10.7.1.1/32] 1440"];

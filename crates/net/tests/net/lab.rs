@@ -203,7 +203,7 @@ pub fn dataplane(number: u16, servers: u16, routes: Vec<Route>) -> Dataplane {
         mac: tunnel_mac(number),
         number,
         kind: Default::default(),
-        remotes: (1..=servers).filter(|n| *n != number).map(remote).collect(),
+        remotes: (1..=servers).filter(|n| *n != number).map(remote).collect::<Vec<_>>().into(),
     };
     Dataplane {
         ipv6: None,

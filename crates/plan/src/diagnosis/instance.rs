@@ -119,6 +119,7 @@ pub fn of_instances<'a>(
     })
 }
 
+/// `api::cluster::job_summary` groups instances by what this reads, so a new input must be added there too.
 fn diagnose(Observed { placement, liveness, report }: Observed<'_>, expectation: Expectation, now: Timestamp) -> Finding<'_> {
     if liveness != Liveness::Lost
         && placement.wanted == Wanted::Run

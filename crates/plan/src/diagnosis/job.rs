@@ -1,6 +1,6 @@
 //! Diagnoses a job from its plan and the diagnoses of its instances.
 
-use super::instance::{Finding, of_instances};
+use super::instance::{Finding, of_instance, of_instances};
 use crate::{
     autoscale,
     workload::{
@@ -18,7 +18,24 @@ use api::{
 use std::collections::BTreeSet;
 
 pub fn of_job(state: &ClusterState, spec: &JobSpec, now: Timestamp) -> JobDiagnosis {
-    of_job_visiting(state, spec, now, &mut |_, _| {})
+    of_job_sampling(state, spec, now, &mut |_, _, _| {})
+}
+
+/// Like [`of_job_visiting`], but of the instances that are alike, `visit` may get only the first, with their number.
+pub fn of_job_sampling<'a>(
+    state: &'a ClusterState,
+    spec: &JobSpec,
+    now: Timestamp,
+    visit: &mut dyn FnMut(&'a Placement, Finding<'a>, u32),
+) -> JobDiagnosis {
+    let samples = state.sample_slots(&spec.name).filter(|_| spec.requests.is_empty());
+    let Some((samples, plan)) = samples.zip(state.job_plans.get(&spec.name)) else {
+        return of_job_visiting(state, spec, now, &mut |one, found| visit(one, found, 1));
+    };
+    let mut findings = samples.into_iter().flat_map(|(slot, count)| {
+        plan.placements.in_slot(slot).iter().map(move |one| (one, of_instance(state, plan, one, now), count))
+    });
+    conclude(state, spec, &mut findings, visit)
 }
 
 /// Like [`of_job`], but also passes each instance to `visit`, so that the caller needs no second pass over a large job.
@@ -28,18 +45,28 @@ pub fn of_job_visiting<'a>(
     now: Timestamp,
     visit: &mut dyn FnMut(&'a Placement, Finding<'a>),
 ) -> JobDiagnosis {
+    let findings = state.job_plans.get(&spec.name).into_iter().flat_map(|plan| of_instances(state, plan, now));
+    conclude(state, spec, &mut findings.map(|(one, found)| (one, found, 1)), &mut |one, found, _| visit(one, found))
+}
+
+/// Diagnoses a job from findings in slot order, each with the number of instances that it stands for.
+fn conclude<'a>(
+    state: &ClusterState,
+    spec: &JobSpec,
+    findings: &mut dyn Iterator<Item = (&'a Placement, Finding<'a>, u32)>,
+    visit: &mut dyn FnMut(&'a Placement, Finding<'a>, u32),
+) -> JobDiagnosis {
     let plan = state.job_plans.get(&spec.name).map(AsRef::as_ref);
-    let (mut problem, mut healthy) = (plan.and_then(|plan| plan_problem(spec, plan)), Vec::new());
-    for (placement, found) in plan.into_iter().flat_map(|plan| of_instances(state, plan, now)) {
+    let (mut problem, mut healthy, mut counted) = (plan.and_then(|plan| plan_problem(spec, plan)), 0, None);
+    for (placement, found, count) in findings {
         let found = found.with_requests(spec, placement);
         problem = problem.into_iter().chain(found.diagnosis.problem.filter(|_| found.is_expected)).min();
-        healthy.extend(found.diagnosis.is_healthy().then_some(placement.slot));
-        visit(placement, found);
+        // A slot has two instances while one replaces the other.
+        if found.diagnosis.is_healthy() && counted.replace(placement.slot) != Some(placement.slot) {
+            healthy += count;
+        }
+        visit(placement, found, count);
     }
-    // A slot has two instances while one replaces the other.
-    healthy.sort_unstable();
-    healthy.dedup();
-    let healthy = u32::try_from(healthy.len()).unwrap_or(u32::MAX);
     let (wanted, completed) = slot_counts(state, spec);
     let shown = match (plan.and_then(|plan| rollout_state(spec, plan)), problem) {
         _ if task_status(state, spec).is_some_and(|task| task.failure.is_some()) => JobState::Failed,

@@ -6,4 +6,4 @@ mod job;
 
 pub use instance::{Finding, of_container, of_instance, of_instances};
 pub(crate) use job::failed_run;
-pub use job::{of_job, of_job_visiting, slot_counts};
+pub use job::{of_job, of_job_sampling, of_job_visiting, slot_counts};

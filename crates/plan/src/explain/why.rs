@@ -77,7 +77,7 @@ fn plan_of(state: &ClusterState, job: &Name) -> JobPlan {
 fn explain_slot(view: &ClusterView<'_>, spec: &JobSpec, slot: u32) -> Result<Explanation> {
     let display = format!("{}/{slot}", spec.name);
     let plan = plan_of(view.state, &spec.name);
-    let own: Vec<&Placement> = plan.placements.iter().filter(|placement| placement.slot == slot).collect();
+    let own: Vec<&Placement> = plan.placements.in_slot(slot).iter().collect();
     let newest = |wanted: &dyn Fn(Wanted) -> bool| own.iter().filter(|one| wanted(one.wanted)).max_by_key(|one| one.id).copied();
     if slot > spec.count {
         return explain_surplus_slot(view, spec, slot, newest(&|_| true));
@@ -116,12 +116,8 @@ fn explain_surplus_slot(view: &ClusterView<'_>, spec: &JobSpec, slot: u32, last:
 /// Explains a slot that is waiting: for its back-off after a failure, for a dependency, or for a server to run on.
 fn explain_waiting_slot(view: &ClusterView<'_>, job @ Job { spec, plan }: Job<'_>, slot: u32) -> Explanation {
     let display = &*format!("{}/{slot}", spec.name);
-    let mut facts: Vec<String> = plan
-        .placements
-        .iter()
-        .filter(|placement| placement.slot == slot)
-        .map(|placement| describe_other_instance(view, placement))
-        .collect();
+    let mut facts: Vec<String> =
+        plan.placements.in_slot(slot).iter().map(|placement| describe_other_instance(view, placement)).collect();
     facts.extend(rollout_fact(spec, plan));
     let failures = plan.failures.iter().find(|failures| failures.slot == slot);
     if let Some(failures) = failures.filter(|failures| view.now < job::retry_at(spec, failures)) {

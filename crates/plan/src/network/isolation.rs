@@ -1,9 +1,9 @@
 //! Follows the addresses and rules of projects, and selects those that a server needs for its firewall and its DNS server.
 
-use crate::resource::proxy::instances;
+use crate::{network::changed_slots::ChangedSlots, resource::proxy::instances};
 use api::{
     ClusterState, OrdMap,
-    assignment::Route,
+    assignment::Backend,
     network::isolation::{ProjectNetwork, ProjectNetworks},
     plan::WorkloadId,
     project::{DEFAULT, InboundRule, ProjectId},
@@ -17,7 +17,7 @@ use std::{
 /// The addresses and rules of all projects.
 #[derive(Clone, Default)]
 pub(crate) struct ProjectIndex {
-    /// The number of a project's workloads that have an address. The default project is not counted.
+    /// The number of a project's slots that have an address. The default project is not counted.
     uses: BTreeMap<(Ipv4Addr, ProjectId), usize>,
     addresses: BTreeMap<ProjectId, OrdMap<Ipv4Addr, bool>>,
     /// Every project, without addresses.
@@ -29,16 +29,13 @@ pub(crate) struct ProjectIndex {
 }
 
 impl ProjectIndex {
-    /// Follows the changed workloads, and returns the projects whose servers are affected.
-    pub fn update_addresses(
-        &mut self,
-        old: &ClusterState,
-        new: &ClusterState,
-        changed: &BTreeSet<WorkloadId>,
-    ) -> BTreeSet<ProjectId> {
+    /// Follows the changed slots, and returns the projects whose servers are affected.
+    pub fn update_addresses(&mut self, old: &ClusterState, new: &ClusterState, changed: &ChangedSlots) -> BTreeSet<ProjectId> {
         let mut differing = BTreeSet::new();
-        for workload in changed.iter().filter(|workload| !workload.name().project().is_default()) {
-            let (project, before, after) = (workload.name().project(), addresses(old, workload), addresses(new, workload));
+        let isolated = changed.iter().filter(|(workload, _)| !workload.name().project().is_default());
+        for (workload, slot) in isolated.flat_map(|(workload, slots)| slots.iter().map(move |slot| (workload, *slot))) {
+            let (project, [before, after]) =
+                (workload.name().project(), [old, new].map(|state| addresses(state, workload, slot)));
             for address in before.symmetric_difference(&after) {
                 self.count(project, *address, after.contains(address));
                 differing.insert(project);
@@ -60,8 +57,9 @@ impl ProjectIndex {
         self.addresses.extend((!own.is_empty()).then_some((project, own)));
     }
 
-    /// Reads the rules again, after [`Self::update_addresses`]. Returns whether any server may be affected.
-    pub fn update_rules(&mut self, state: &ClusterState, job_routes: &[Route]) -> bool {
+    /// Reads the rules again, after [`Self::update_addresses`]. Returns whether any server may be affected. `listed` has the
+    /// backends that virtual services name by address.
+    pub fn update_rules<'a>(&mut self, state: &'a ClusterState, listed: impl Iterator<Item = &'a Backend>) -> bool {
         if !state.projects.has_others() && self.uses.is_empty() {
             return !std::mem::take(self).rules.is_empty();
         }
@@ -74,8 +72,8 @@ impl ProjectIndex {
         let mut common: ProjectNetworks =
             rules.iter().filter(|(id, own)| is_common(**id, own)).map(|(id, own)| (*id, own.clone())).collect();
         // A server may masquerade what it forwards to a backend, so it cannot leave the decision to the backend's server.
-        let routes = job_routes.iter().chain(state.forwards.values().map(|forward| &forward.route));
-        for address in routes.flat_map(|route| &route.targets).map(|target| *target.address.ip()) {
+        let backends = listed.chain(state.forwards.values().flat_map(|forward| &forward.route.targets));
+        for address in backends.map(|target| *target.address.ip()) {
             let Some(project) = self.project_at(address) else { continue };
             let own = common.entry(project).or_insert_with(|| rules.get(&project).cloned().unwrap_or_default());
             own.addresses.insert(address, true);
@@ -113,9 +111,14 @@ impl ProjectIndex {
         all
     }
 
-    /// Returns what a server with pods of these projects gets. The lists of addresses are shared between servers.
-    pub fn on(&self, local: &BTreeSet<ProjectId>) -> ProjectNetworks {
+    /// Returns what a server gets that has pods of the `local` projects, and these addresses behind its routes. The lists of
+    /// addresses are shared between servers.
+    pub fn on(&self, local: &BTreeSet<ProjectId>, backends: &BTreeMap<ProjectId, OrdMap<Ipv4Addr, bool>>) -> ProjectNetworks {
         let mut all = self.common.clone();
+        for (project, addresses) in backends {
+            let own = all.entry(*project).or_insert_with(|| self.rules.get(project).cloned().unwrap_or_default());
+            own.addresses = addresses.clone().union(std::mem::take(&mut own.addresses));
+        }
         let needed: BTreeSet<ProjectId> = local.iter().filter(|id| !id.is_default()).flat_map(|id| self.related(*id)).collect();
         for project in needed {
             let addresses = self.addresses.get(&project).cloned().unwrap_or_default();
@@ -137,9 +140,9 @@ pub fn admits(state: &ClusterState, from: ProjectId, to: ProjectId) -> bool {
         || state.projects.get(to).is_some_and(|to| to.settings.inbound.iter().any(|rule| rule.from == from))
 }
 
-/// Returns the addresses of all instances of a workload, including those that are starting or stopping.
-fn addresses(state: &ClusterState, workload: &WorkloadId) -> BTreeSet<Ipv4Addr> {
-    let placements = state.placements_of(workload.owner()).iter();
+/// Returns the addresses of all instances in a slot, including those that are starting or stopping.
+fn addresses(state: &ClusterState, workload: &WorkloadId, slot: u32) -> BTreeSet<Ipv4Addr> {
+    let placements = state.placements_of(workload.owner()).in_slot(slot).iter();
     placements.flat_map(|one| one.leases.iter().map(|lease| lease.address).chain([one.address])).collect()
 }
 

@@ -111,7 +111,11 @@ pub(crate) fn record(state: &ClusterState, proposal: &mut Proposal) {
 
 /// Whether a job gets its first instances beside peers that are older than the job, and may have known an earlier one of its name.
 fn may_have_existed(state: &ClusterState, spec: &JobSpec, plan: &JobPlan) -> bool {
-    let Some(first) = plan.placements.first().filter(|one| one.id.0 >= state.next_instance) else { return false };
+    let Some(first) =
+        plan.placements.in_slots(1..=MAX_SLOTS).min_by_key(|one| one.id).filter(|one| one.id.0 >= state.next_instance)
+    else {
+        return false;
+    };
     if state.servers.len() > MAX_RECLAIM_SERVERS || !state.lost_ids.is_empty() {
         return false;
     }
@@ -154,7 +158,7 @@ fn with_likely_addresses(state: &ClusterState, job: &Name) -> Option<JobPlan> {
 /// Returns the addresses of a job's instances, and its earlier ones whose networks still exist.
 fn updated(state: &ClusterState, spec: &JobSpec, plan: &JobPlan) -> BTreeMap<Ipv4Addr, u32> {
     let mut all = BTreeMap::new();
-    for placement in plan.placements.iter().filter(|one| one.slot <= MAX_SLOTS) {
+    for placement in plan.placements.in_slots(1..=MAX_SLOTS) {
         let Some(template) = template_of(spec, placement.revision) else { continue };
         all.extend(in_use(template, placement).map(|address| (address, placement.slot)));
     }
@@ -163,8 +167,9 @@ fn updated(state: &ClusterState, spec: &JobSpec, plan: &JobPlan) -> BTreeMap<Ipv
             || network_containing(state, address).is_some()
     };
     // A later replica may have needed one of the addresses.
+    let changed = changed_placements(state, &spec.name, plan);
     let is_reused = |address: Ipv4Addr| {
-        let mut later = plan.placements.iter().filter(|one| one.slot > MAX_SLOTS);
+        let mut later = changed.iter().filter(|one| one.slot > MAX_SLOTS);
         later.any(|one| one.address == address || one.leases.iter().any(|lease| lease.address == address))
     };
     for (address, slot) in &plan.addresses {
@@ -173,6 +178,16 @@ fn updated(state: &ClusterState, spec: &JobSpec, plan: &JobPlan) -> BTreeMap<Ipv
         }
     }
     all
+}
+
+/// Returns the placements of the slots in which a job's new plan differs from the stored one.
+fn changed_placements<'p>(state: &ClusterState, job: &Name, plan: &'p JobPlan) -> Vec<&'p Placement> {
+    let stored = state.job_plans.get(job).map(|stored| stored.placements.clone()).unwrap_or_default();
+    let mut changed = Vec::new();
+    for slot in stored.changed_slots(&plan.placements) {
+        changed.extend(plan.placements.in_slot(slot));
+    }
+    changed
 }
 
 /// Returns the kept addresses that a proposal gives to other workloads, with the jobs that keep them.
@@ -185,7 +200,10 @@ fn taken_over(state: &ClusterState, proposal: &Proposal) -> Vec<(Name, Ipv4Addr)
     };
     for (name, plan) in &proposal.jobs {
         let (Some(spec), Some(plan)) = (state.jobs.get(name), plan) else { continue };
-        for placement in plan.placements.iter().filter(|one| one.id.0 >= state.next_instance || !one.leases.is_empty()) {
+        for placement in changed_placements(state, name, plan)
+            .into_iter()
+            .filter(|one| one.id.0 >= state.next_instance || !one.leases.is_empty())
+        {
             check(name, template_of(spec, placement.revision).unwrap_or(&spec.template), placement);
         }
     }

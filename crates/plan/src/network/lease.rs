@@ -18,21 +18,28 @@ use crate::{
 };
 use api::{
     ClusterState, Error, Name, Result,
-    cluster::index::PlacementIndex,
+    cluster::{index::PlacementIndex, slot_classes::SlotClasses},
     plan::{ContainerPlan, JobPlan, Lease, Owner, Placement, Wanted, WorkloadId},
     resource::{Kind, Network},
     spec::{Attachment, NetworkMode, PodTemplate},
 };
+use imbl::OrdMap;
 use ipnet::Ipv4Net;
 use std::{
     cell::OnceCell,
     collections::{BTreeSet, HashMap, HashSet},
     net::Ipv4Addr,
+    sync::Arc,
 };
 
 /// Adds to the proposal the leases (addresses in additional networks) that the instances of these workloads gain and release.
 /// Returns the workloads whose leases change or are incomplete.
-pub(crate) fn update_leases(state: &ClusterState, scope: &BTreeSet<WorkloadId>, proposal: &mut Proposal) -> BTreeSet<WorkloadId> {
+pub(crate) fn update_leases(
+    state: &ClusterState,
+    scope: &BTreeSet<WorkloadId>,
+    classes: &OrdMap<Name, Arc<SlotClasses>>,
+    proposal: &mut Proposal,
+) -> BTreeSet<WorkloadId> {
     let mut unsettled = BTreeSet::new();
     let mut may_change = state.records.of_kind(Kind::Network).next().is_some() || state.index().networks().next().is_some();
     while may_change {
@@ -45,7 +52,10 @@ pub(crate) fn update_leases(state: &ClusterState, scope: &BTreeSet<WorkloadId>, 
                 WorkloadId::Container(name) => {
                     allocator.container_plan(name).map(|plan| set_plan(&mut proposal.containers, name, plan))
                 }
-                WorkloadId::Job(name) => allocator.job_plan(name).map(|plan| set_plan(&mut proposal.jobs, name, plan)),
+                WorkloadId::Job(name) => {
+                    let known = classes.get(name).zip(state.job_plans.get(name)).map(|(classes, plan)| (&**classes, &**plan));
+                    allocator.job_plan(name, known).map(|plan| set_plan(&mut proposal.jobs, name, plan))
+                }
             };
             if std::mem::take(&mut allocator.has_refused) || changed.is_some() {
                 unsettled.insert(workload.clone());
@@ -95,15 +105,27 @@ impl<'a> Allocator<'a> {
     }
 
     /// Returns a job's plan with the leases that its instances should have, or `None` if they are unchanged.
-    fn job_plan(&mut self, name: &Name) -> Option<JobPlan> {
+    /// `known` is the stored plan with its classes, whose slots have all their leases.
+    fn job_plan(&mut self, name: &Name, known: Option<(&SlotClasses, &JobPlan)>) -> Option<JobPlan> {
         let (spec, plan) = (self.state.jobs.get(name)?, self.state.job_plans.get(name)?);
         let mut fresh = None;
-        for (at, placement) in plan.placements.iter().enumerate().filter(|(_, placement)| placement.belongs_to(spec.created)) {
+        let slots: BTreeSet<u32> = match known {
+            Some((classes, stored)) => {
+                classes.open.iter().copied().chain(stored.placements.changed_slots(&plan.placements)).collect()
+            }
+            None => plan.placements.iter().map(|one| one.slot).collect(),
+        };
+        let mut own: Vec<_> = slots.into_iter().flat_map(|slot| plan.placements.in_slot(slot).iter().enumerate()).collect();
+        own.sort_unstable_by_key(|(_, placement)| placement.id);
+        for (at, placement) in own.into_iter().filter(|(_, placement)| placement.belongs_to(spec.created)) {
             let replica = Replica::of(spec, plan, placement.slot);
             if let Some(leases) =
                 template_of(spec, placement.revision).and_then(|own| self.updated_leases(own, placement, replica))
             {
-                fresh.get_or_insert_with(|| JobPlan::clone(plan)).placements[at].leases = leases;
+                let all = &mut fresh.get_or_insert_with(|| JobPlan::clone(plan)).placements;
+                let mut in_slot = all.in_slot(placement.slot).to_vec();
+                in_slot[at].leases = leases;
+                all.set_slot(placement.slot, in_slot);
             }
         }
         fresh
@@ -167,10 +189,7 @@ impl<'a> Allocator<'a> {
         let state = self.state;
         let number = state.servers.get(&placement.server)?.number;
         let part = |attachment: &Attachment| network::by_name(state, &attachment.network)?.server_subnet(number);
-        let kept = |lease: &&Lease| {
-            let fits = |own: &&Attachment| own.network == lease.network && own.address.is_none_or(|asked| asked == lease.address);
-            attachments.clone().find(fits).and_then(part).is_some_and(|part| part.contains(&lease.address))
-        };
+        let kept = |lease: &&Lease| attachments.clone().any(|own| is_lease_for(state, own, number, lease));
         let mut leases: Vec<Lease> = placement.leases.iter().filter(kept).cloned().collect();
         self.has_released |= leases.len() < placement.leases.len();
         for attachment in attachments.clone() {
@@ -189,6 +208,25 @@ impl<'a> Allocator<'a> {
         leases.sort_by_key(|lease| lease.number);
         (leases != placement.leases).then_some(leases)
     }
+}
+
+/// Whether a lease satisfies an attachment on the server with this number.
+fn is_lease_for(state: &ClusterState, attachment: &Attachment, server: u16, lease: &Lease) -> bool {
+    let part = || network::by_name(state, &attachment.network)?.server_subnet(server);
+    attachment.network == lease.network
+        && attachment.address.is_none_or(|asked| asked == lease.address)
+        && part().is_some_and(|part| part.contains(&lease.address))
+}
+
+/// Whether an instance has exactly the leases that it should have.
+pub(crate) fn has_leases(state: &ClusterState, template: &PodTemplate, placement: &Placement) -> bool {
+    let implied = compose::implied_attachment(state, template, &placement.server);
+    let mut attachments = template.attachments.iter().chain(&implied);
+    let has_lease = |own: &Attachment| {
+        let server = state.servers.get(&placement.server);
+        server.is_some_and(|server| placement.leases.iter().any(|lease| is_lease_for(state, own, server.number, lease)))
+    };
+    attachments.clone().count() == placement.leases.len() && attachments.all(has_lease)
 }
 
 /// Returns the lowest unused interface number. `eth0` is reserved for the default network unless the pod is only in attached

@@ -36,8 +36,8 @@ pub fn detect_nat(state: &ClusterState, server: &ServerSpec, origin: Origin) -> 
 /// The facts about all servers from which the mesh settings of each are built.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct MeshMembers {
-    fingerprints: Arc<BTreeSet<String>>,
-    workers: Arc<BTreeSet<String>>,
+    pub fingerprints: Arc<BTreeSet<String>>,
+    pub workers: Arc<BTreeSet<String>>,
     /// The servers that are behind NAT or are rotating their key.
     unusual: Vec<Arc<ServerSpec>>,
     relay: Option<Relay>,

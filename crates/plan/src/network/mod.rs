@@ -2,6 +2,7 @@
 
 pub(crate) mod address;
 pub(crate) mod address_change;
+pub(crate) mod changed_slots;
 pub(crate) mod compose;
 pub(crate) mod dns_names;
 pub(crate) mod ipv6;
@@ -18,4 +19,5 @@ pub(crate) mod published_ports;
 pub(crate) mod routes;
 pub(crate) mod services;
 pub(crate) mod subnet;
+pub(crate) mod subsets;
 pub mod vservices;

@@ -8,22 +8,31 @@ use crate::{
 use api::{
     Name,
     cluster::index::{Finished, WorkloadSpec},
-    plan::{Owner, Placement, Wanted, WorkloadId},
+    plan::{ContainerPlan, JobPlan, Owner, Placement, Wanted, WorkloadId},
 };
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The plans that a planning pass has changed so far. They take the place of the stored ones.
 #[derive(Default)]
 pub(crate) struct Pending<'p> {
-    /// The placements of each workload, and which of them have finished.
-    pub plans: BTreeMap<Owner<'p>, (&'p [Placement], Finished<'p>)>,
+    pub jobs: BTreeMap<&'p Name, &'p JobPlan>,
+    pub containers: BTreeMap<&'p Name, &'p ContainerPlan>,
     /// The only workloads that the model will be asked about, or `None` for all.
     pub scope: Option<&'p BTreeSet<WorkloadId>>,
 }
 
 impl<'p> Pending<'p> {
-    fn placements(&self, view: &ClusterView<'p>, owner: Owner<'p>) -> &'p [Placement] {
-        self.plans.get(&owner).map_or_else(|| view.state.placements_of(owner), |(placements, _)| *placements)
+    pub fn workloads(&self) -> impl Iterator<Item = WorkloadId> {
+        let jobs = self.jobs.keys().map(|name| Owner::Job(name));
+        jobs.chain(self.containers.keys().map(|name| Owner::Container(name))).map(Owner::id)
+    }
+
+    fn placements(&self, view: &ClusterView<'p>, owner: Owner<'p>) -> Vec<&'p Placement> {
+        let pending = match owner {
+            Owner::Job(name) => self.jobs.get(name).map(|plan| plan.placements.iter().collect()),
+            Owner::Container(name) => self.containers.get(name).map(|plan| plan.placement.iter().collect()),
+        };
+        pending.unwrap_or_else(|| Vec::from_iter(view.state.placements_of(owner)))
     }
 }
 
@@ -44,15 +53,30 @@ pub(crate) fn build_fleet<'a>(view: &ClusterView<'a>, pending: &Pending<'_>, see
 }
 
 fn replace_pending(view: &ClusterView<'_>, fleet: &mut Fleet<'_>, pending: &Pending<'_>) {
-    for placement in pending.plans.keys().flat_map(|owner| view.state.placements_of(*owner)) {
+    let (none, mut old, mut new) = (JobPlan::default(), Vec::new(), Vec::new());
+    for (&name, &plan) in &pending.jobs {
+        let stored = view.state.job_plans.get(name).map_or(&none, AsRef::as_ref);
+        let slots = match Finished::of(stored) == Finished::of(plan) {
+            true => BTreeSet::from_iter(stored.placements.changed_slots(&plan.placements)),
+            false => stored.placements.iter().chain(&plan.placements).map(|one| one.slot).collect(),
+        };
+        old.extend(slots.iter().flat_map(|slot| stored.placements.in_slot(*slot)));
+        let changed = Vec::from_iter(slots.iter().flat_map(|slot| plan.placements.in_slot(*slot)));
+        new.push((Owner::Job(name), changed, Finished::of(plan)));
+    }
+    for (&name, &plan) in &pending.containers {
+        old.extend(view.state.placements_of(Owner::Container(name)));
+        new.push((Owner::Container(name), Vec::from_iter(&plan.placement), Finished::default()));
+    }
+    for placement in old {
         if let Some((at, placed)) = view.index(&placement.server).zip(view.placements().get(&placement.server, placement.id)) {
             fleet.hosts[at].release(placed);
         }
     }
-    for (owner, (placements, finished)) in &pending.plans {
+    for (owner, placements, finished) in new {
         let spec = view.placements().spec(&owner.id());
-        let reservation = WorkloadSpec::reservations(spec.as_ref(), *finished);
-        for placement in *placements {
+        let reservation = WorkloadSpec::reservations(spec.as_ref(), finished);
+        for placement in placements {
             if let Some(at) = view.index(&placement.server) {
                 fleet.add_existing(at, placement, reservation(placement).into());
             }
@@ -66,7 +90,7 @@ fn reserve_ports(view: &ClusterView<'_>, fleet: &mut Fleet<'_>, pending: &Pendin
             fleet.reserve_job_ports(name.as_str(), workload.template());
             continue;
         }
-        let own = pending.placements(view, workload.owner()).iter().filter(|one| !workload.is_predecessor(one));
+        let own = pending.placements(view, workload.owner()).into_iter().filter(|one| !workload.is_predecessor(one));
         for at in own.filter_map(|one| view.index(&one.server)) {
             fleet.reserve_ports(at, workload.name.as_str(), workload.template());
         }

@@ -5,7 +5,7 @@ use api::{
     plan::{Owner, WorkloadId},
     primitives::diff::changed_keys,
 };
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// What differs between two cluster states.
 #[derive(Clone, Debug, Default)]
@@ -14,6 +14,8 @@ pub struct Changes {
     pub workloads: BTreeSet<WorkloadId>,
     /// The servers that have joined or left, whose spec or liveness has changed, or whose shutdown has begun or ended.
     pub servers: BTreeSet<Name>,
+    /// For each job, the slots whose placements differ, or in which the report, server or liveness of an instance has changed. A changed spec adds none.
+    pub slots: BTreeMap<Name, BTreeSet<u32>>,
 }
 
 impl Changes {
@@ -26,17 +28,28 @@ impl Changes {
         let switched = reported.iter().copied().filter(|server| is_shutting_down(old, *server) != is_shutting_down(new, *server));
         let servers: BTreeSet<Name> = servers.chain(switched).cloned().collect();
         let mut whole: BTreeSet<&Name> = servers.iter().collect();
+        let mut instances = Vec::new();
         for server in reported {
             match old.reports.get(server).zip(new.reports.get(server)) {
                 Some((before, after)) => {
                     let changed = changed_keys(&before.instances, &after.instances).filter_map(|id| index.get(server, *id));
-                    workloads.extend(changed.map(|placed| placed.workload.clone()));
+                    instances.extend(changed);
                 }
                 None => whole.extend([server]),
             }
         }
-        workloads.extend(whole.into_iter().flat_map(|server| index.on(server)).map(|placed| placed.workload.clone()));
-        Self { workloads, servers }
+        instances.extend(whole.into_iter().flat_map(|server| index.on(server)));
+        let mut touched: BTreeMap<&WorkloadId, Vec<u32>> = BTreeMap::new();
+        instances.into_iter().for_each(|placed| touched.entry(&placed.workload).or_default().push(placed.placement.slot));
+        workloads.extend(touched.keys().map(|workload| (*workload).clone()));
+        let slots = workloads.iter().filter_map(|workload| {
+            let (job, mut slots) = (workload.job()?, touched.remove(workload).unwrap_or_default());
+            let [before, after] =
+                [old, new].map(|state| state.job_plans.get(job).map(|plan| plan.placements.clone()).unwrap_or_default());
+            slots.extend(before.changed_slots(&after));
+            Some((job.clone(), BTreeSet::from_iter(slots)))
+        });
+        Self { slots: slots.collect(), workloads, servers }
     }
 
     /// Whether this job or container is among the changed workloads.

@@ -27,6 +27,11 @@ pub const fn report_grace(servers: usize) -> Span {
     Span(START_GRACE.0 + Span::seconds(servers as u64 / 100).0)
 }
 
+/// Returns for how long after an agent's first contact further ones are expected. Agents spread their attempts over this time.
+pub const fn arrival_gap(servers: usize) -> Span {
+    Span::millis(1_000 + 2 * servers as u64)
+}
+
 /// The heartbeat and probe history from which one server's liveness is decided.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Signals {
@@ -85,6 +90,8 @@ pub struct Observer {
     pub servers: usize,
     /// Whether the manager [seems cut off](seems_cut_off), or did so in the last [`START_GRACE`].
     pub is_cut_off: bool,
+    /// Whether an agent has made its first contact within the last [`arrival_gap`], so that others may still be queued.
+    pub is_admitting: bool,
 }
 
 /// Whether so many of the servers that are not lost have fallen silent together that the fault is probably the manager's own.
@@ -93,7 +100,7 @@ pub const fn seems_cut_off(silent: usize, not_lost: usize) -> bool {
 }
 
 /// Like [`decide`], but does not hold a silence against the server if the manager may have caused it, because the manager was paused,
-/// is cut off or has not had the time to probe.
+/// is cut off, or has not had the time to probe or to admit the agent.
 pub fn decide_as(observer: Observer, signs: Signals) -> Liveness {
     let grace = AWAY_GRACE.duration() + Span::millis(AWAY_GRACE_PER_SERVER_MILLIS * observer.servers as u64).duration();
     let is_awaited = signs.current == Liveness::Unknown
@@ -102,7 +109,8 @@ pub fn decide_as(observer: Observer, signs: Signals) -> Liveness {
     match decide(signs) {
         decided if decided == Liveness::Alive || decided == signs.current => decided,
         _ if observer.listening_for < PROBE_AFTER => signs.current,
-        _ if signs.heartbeat_age().duration() > grace => Liveness::Lost,
+        _ if observer.is_admitting && signs.last_beat.is_none() && !observer.probe_missed => signs.current,
+        _ if signs.heartbeat_age().min(observer.listening_for).duration() > grace => Liveness::Lost,
         _ if signs.machine_answers() && is_awaited => Liveness::Unknown,
         _ if signs.machine_answers() || observer.is_cut_off => Liveness::AgentAway,
         _ if observer.probe_missed => Liveness::Lost,
@@ -114,7 +122,8 @@ pub fn decide_as(observer: Observer, signs: Signals) -> Liveness {
 mod tests {
     use super::*;
 
-    const ATTENTIVE: Observer = Observer { listening_for: Span::seconds(60), probe_missed: true, servers: 3, is_cut_off: false };
+    const ATTENTIVE: Observer =
+        Observer { listening_for: Span::seconds(600), probe_missed: true, servers: 3, is_cut_off: false, is_admitting: false };
 
     fn silent_for(seconds: u64) -> Signals {
         let (started, now) = (Timestamp(0), Timestamp(seconds * 1_000));
@@ -140,6 +149,15 @@ mod tests {
         assert_eq!(decide_as(ATTENTIVE, queued(6)), Liveness::AgentAway);
         assert_eq!([54, 56].map(|seconds| decide_as(large, queued(seconds))), [Liveness::Unknown, Liveness::AgentAway]);
         assert_eq!(decide_as(large, Signals { last_answer: None, ..queued(6) }), Liveness::Lost);
+    }
+
+    #[test]
+    fn an_agent_that_waits_for_a_slow_manager_is_not_lost_but_a_dead_machine_is() {
+        let queued = Signals { last_beat: None, current: Liveness::Unknown, ..silent_for(500) };
+        for slow in [Observer { is_admitting: true, ..ATTENTIVE }, Observer { listening_for: Span::seconds(2), ..ATTENTIVE }] {
+            assert_eq!(decide_as(Observer { probe_missed: false, ..slow }, queued), Liveness::Unknown);
+            assert_eq!(decide_as(slow, queued), Liveness::Lost);
+        }
     }
 
     #[test]

@@ -7,7 +7,7 @@ use crate::{
         capacity::{Pending, build_fleet},
         cluster_view::ClusterView,
         proposal::{Note, Proposal},
-        scope::workloads_to_plan,
+        scope::{Scope, workloads_to_plan},
     },
     schedule::fleet::Fleet,
     workload::{
@@ -19,28 +19,39 @@ use api::{
     ClusterState, Name, Timestamp,
     cluster::{
         event::{EventReason, ObjectKind},
-        index::Finished,
+        slot_classes::SlotClasses,
         state::Baseline,
     },
-    plan::{JobPlan, Owner, Placement, Wanted, WorkloadId},
+    plan::{JobPlan, Placement, Wanted, WorkloadId},
 };
-use std::{cmp::Reverse, collections::BTreeSet};
+use imbl::OrdMap;
+use std::{cmp::Reverse, collections::BTreeSet, sync::Arc};
+
+/// The classes of each job that is planned by slot.
+type Classes = OrdMap<Name, Arc<SlotClasses>>;
 
 /// Runs one planning pass, and returns the changes to the plans.
 ///
 /// `seed` breaks ties between equally good servers. A seed of 0 prefers the lowest server number, so that the same cluster always
 /// gets the same plan.
 pub fn propose(state: &ClusterState, now: Timestamp, seed: u64) -> Proposal {
-    propose_with_baseline(state, now, seed).0
+    // Without a baseline, classes would cost more than they save in one pass.
+    plan(state, now, seed, state.baseline.is_some()).0
 }
 
 /// Like [`propose`], and also returns a value for [`ClusterState::baseline`]. That is valid whether or not the proposal is stored.
 pub fn propose_with_baseline(state: &ClusterState, now: Timestamp, seed: u64) -> (Proposal, Baseline) {
+    plan(state, now, seed, true)
+}
+
+fn plan(state: &ClusterState, now: Timestamp, seed: u64, by_slot: bool) -> (Proposal, Baseline) {
     let state = &ClusterState { last_index: state.index(), ..state.clone() };
     let (view, scope) = (ClusterView::new(state, now), workloads_to_plan(state));
+    let classes = if by_slot { update_classes(&view, &scope) } else { Classes::new() };
+    let scope = scope.workloads;
     let mut groups = Groups::of_jobs(&view, scope.iter().filter_map(WorkloadId::job));
-    let mut drafts = Drafts::prepare(&view, &groups, &scope);
-    let mut unsettled: BTreeSet<WorkloadId> = drafts.pending(&scope).plans.keys().map(|owner| owner.id()).collect();
+    let mut drafts = Drafts::prepare(&view, &groups, &scope, &classes);
+    let mut unsettled: BTreeSet<WorkloadId> = drafts.pending(&scope).workloads().collect();
     let mut next_instance = state.next_instance;
     if drafts.needs_placement() {
         let mut fleet = build_fleet(&view, &drafts.pending(&scope), seed);
@@ -52,9 +63,22 @@ pub fn propose_with_baseline(state: &ClusterState, now: Timestamp, seed: u64) ->
     }
     let mut proposal = drafts.finish(&view, next_instance);
     crate::network::address_change::apply_address_changes(state, &mut proposal);
-    unsettled.extend(lease::update_leases(state, &scope, &mut proposal));
+    unsettled.extend(lease::update_leases(state, &scope, &classes, &mut proposal));
     crate::network::kept_addresses::record(state, &mut proposal);
-    (proposal, Baseline { state: ClusterState { baseline: None, ..state.clone() }, unsettled })
+    (proposal, Baseline { state: ClusterState { baseline: None, ..state.clone() }, unsettled, classes })
+}
+
+fn update_classes(view: &ClusterView<'_>, scope: &Scope) -> Classes {
+    let baseline = view.state.baseline.as_deref();
+    let mut all = baseline.map(|old| old.classes.clone()).unwrap_or_default();
+    for name in scope.workloads.iter().filter_map(WorkloadId::job) {
+        let changed = scope.slots.as_ref().and_then(|slots| slots.get(name));
+        match job::classify(view, name, baseline.filter(|_| scope.slots.is_some()), changed) {
+            Some(classes) => all.insert(name.clone(), Arc::new(classes)),
+            None => all.remove(name),
+        };
+    }
+    all
 }
 
 /// The working copies of the plans that may change in this planning pass.
@@ -66,12 +90,12 @@ struct Drafts<'a> {
 }
 
 impl<'a> Drafts<'a> {
-    fn prepare(view: &ClusterView<'a>, groups: &Groups, scope: &'a BTreeSet<WorkloadId>) -> Self {
+    fn prepare(view: &ClusterView<'a>, groups: &Groups, scope: &'a BTreeSet<WorkloadId>, classes: &Classes) -> Self {
         let state = view.state;
-        let jobs = scope.iter().filter_map(WorkloadId::job).filter_map(|name| {
-            let plan = state.job_plans.get(name).map(AsRef::as_ref);
-            Draft::prepare(view, groups, state.jobs.get(name)?, plan)
-        });
+        let jobs = scope
+            .iter()
+            .filter_map(WorkloadId::job)
+            .filter_map(|name| Draft::prepare(view, groups, state.jobs.get(name)?, classes.get(name).map(AsRef::as_ref)));
         let mut jobs: Vec<Draft<'a>> = jobs.collect();
         // Place the largest jobs first, because small ones can still fit into the remaining capacity. Jobs that seek other
         // instances come last, so that they find them.
@@ -93,12 +117,8 @@ impl<'a> Drafts<'a> {
     fn pending<'p>(&'p self, scope: &'p BTreeSet<WorkloadId>) -> Pending<'p> {
         let jobs =
             self.jobs.iter().map(|draft| (draft.name, &draft.plan)).chain(self.orphans.iter().map(|(name, plan)| (*name, plan)));
-        let jobs = jobs.map(|(name, plan)| (Owner::Job(name), (&plan.placements[..], Finished::of(plan))));
-        let containers = self
-            .containers
-            .iter()
-            .map(|draft| (Owner::Container(draft.name), (draft.plan.placement.as_slice(), Finished::default())));
-        Pending { plans: jobs.chain(containers).collect(), scope: Some(scope) }
+        let containers = self.containers.iter().map(|draft| (draft.name, &draft.plan));
+        Pending { jobs: jobs.collect(), containers: containers.collect(), scope: Some(scope) }
     }
 
     fn needs_placement(&self) -> bool {
@@ -222,8 +242,8 @@ impl ProposalBuilder<'_, '_> {
 pub(crate) fn placement_cost(state: &ClusterState, now: Timestamp) -> (u64, u64) {
     let view = ClusterView::new(state, now);
     let mut groups = Groups::from_view(&view);
-    let scope = workloads_to_plan(state);
-    let mut drafts = Drafts::prepare(&view, &groups, &scope);
+    let scope = workloads_to_plan(state).workloads;
+    let mut drafts = Drafts::prepare(&view, &groups, &scope, &Classes::new());
     let mut fleet = build_fleet(&view, &drafts.pending(&scope), 0);
     drafts.place(&view, &mut fleet, &mut groups);
     (fleet.visits(), fleet.next_instance() - state.next_instance.max(1))

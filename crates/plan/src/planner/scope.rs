@@ -5,16 +5,23 @@
 
 use crate::{network::compose, planner::changes::Changes, storage::locality, workload::template::templates};
 use api::{ClusterState, Name, cluster::state::Baseline, plan::WorkloadId, resource::Kind, spec::JobSpec};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// What a planning pass has to examine.
+pub(crate) struct Scope {
+    pub workloads: BTreeSet<WorkloadId>,
+    /// The slots of each job that have changed since the baseline, or `None` if any may have.
+    pub slots: Option<BTreeMap<Name, BTreeSet<u32>>>,
+}
 
 /// Returns the workloads whose plans may have to change. Without a baseline, these are all.
-pub(crate) fn workloads_to_plan(state: &ClusterState) -> BTreeSet<WorkloadId> {
-    let Some(Baseline { state: old, unsettled }) = state.baseline.as_deref() else {
+pub(crate) fn workloads_to_plan(state: &ClusterState) -> Scope {
+    let Some(Baseline { state: old, unsettled, .. }) = state.baseline.as_deref() else {
         let jobs = state.jobs.keys().chain(state.job_plans.keys()).cloned().map(WorkloadId::Job);
         let containers = state.containers.keys().chain(state.container_plans.keys()).cloned().map(WorkloadId::Container);
-        return jobs.chain(containers).collect();
+        return Scope { workloads: jobs.chain(containers).collect(), slots: None };
     };
-    let Changes { workloads: mut scope, servers } = Changes::between(old, state);
+    let Changes { workloads: mut scope, servers, slots } = Changes::between(old, state);
     scope.extend(unsettled.iter().cloned());
     let moves = state.cluster.iter().flat_map(|cluster| &cluster.rebalancing.moves);
     scope.extend(moves.map(|one| WorkloadId::Job(one.job.clone())));
@@ -38,7 +45,7 @@ pub(crate) fn workloads_to_plan(state: &ClusterState) -> BTreeSet<WorkloadId> {
     if !groups.is_empty() {
         scope.extend(jobs_where(state, |spec| spec.placement.group.as_ref().is_some_and(|group| groups.contains(group))));
     }
-    scope
+    Scope { workloads: scope, slots: (!has_new_networks).then_some(slots) }
 }
 
 fn jobs_where(state: &ClusterState, test: impl Fn(&JobSpec) -> bool) -> impl Iterator<Item = WorkloadId> {

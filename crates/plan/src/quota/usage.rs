@@ -2,7 +2,7 @@
 
 use crate::workload::{
     runs,
-    slots::eligible_servers,
+    slots::{Slots, eligible_servers},
     template::{effective_revision, is_completed, task_status, template_of},
 };
 use api::{
@@ -105,7 +105,7 @@ impl Tally {
         let template = template_of(spec, in_force).unwrap_or(&spec.template);
         // The planner can roll an upgrade back without a transaction, so the previous revision counts until the upgrade has ended.
         let rollout = plan.and_then(|plan| plan.rollout.as_ref()).filter(|one| matches!(one.state, RolloutState::Running));
-        let placed = plan.into_iter().flat_map(|plan| &plan.placements).map(|placement| placement.revision);
+        let placed = state.placed_revisions(&spec.name).into_iter();
         let revisions: BTreeSet<u32> = placed.chain(rollout.map(|one| one.from)).chain([in_force]).collect();
         let count = revisions.iter().map(|revision| instances(state, spec, &slots, *revision)).max().unwrap_or(0) as u64;
         let templates: Vec<&PodTemplate> =
@@ -118,14 +118,14 @@ impl Tally {
         }
     }
 
-    fn add_slot_volumes(&mut self, spec: &JobSpec, template: &PodTemplate, slots: &[u32]) {
+    fn add_slot_volumes(&mut self, spec: &JobSpec, template: &PodTemplate, slots: &Slots) {
         let job = spec.name.as_str();
         let is_claimed = |number: u32| spec.claimed.first_unclaimed.is_none_or(|first| number < first);
         for container in &template.containers {
             let unlimited = anonymous::size_keys(container).filter(|key| !container.volume_sizes.contains_key(*key));
             self.without_size.extend(unlimited.map(|key| format!("{key} of job {job}")));
             if !container.volume_sizes.is_empty() {
-                let sizes = slots.iter().filter(|number| is_claimed(**number)).flat_map(|&number| {
+                let sizes = slots.iter().filter(|number| is_claimed(*number)).flat_map(|number| {
                     let replaced =
                         Vec::from_iter(spec.claimed.in_slot(number).map(|one| Slot { job, number }.volume(&one.source)));
                     Slot { job, number }.sizes(container).into_iter().filter(move |(name, _)| !replaced.contains(name))
@@ -165,12 +165,12 @@ impl Tally {
     }
 }
 
-fn slots(state: &ClusterState, spec: &JobSpec) -> Vec<u32> {
-    if spec.placement.global { eligible_servers(state, spec).into_iter().collect() } else { (1..=spec.count).collect() }
+fn slots(state: &ClusterState, spec: &JobSpec) -> Slots {
+    if spec.placement.global { Slots::Servers(eligible_servers(state, spec)) } else { Slots::UpTo(spec.count) }
 }
 
 /// Returns the most instances of a revision that can still run at a time, unless the job is changed.
-fn instances(state: &ClusterState, spec: &JobSpec, slots: &[u32], revision: u32) -> usize {
+fn instances(state: &ClusterState, spec: &JobSpec, slots: &Slots, revision: u32) -> usize {
     let has_failed = task_status(state, spec).is_some_and(|status| status.failure.is_some());
     if spec.is_idle() || ((spec.run.is_some() || has_failed) && !runs::is_active(state, spec)) {
         return 0;
@@ -179,7 +179,9 @@ fn instances(state: &ClusterState, spec: &JobSpec, slots: &[u32], revision: u32)
     let placements = plan.into_iter().filter(|_| spec.is_persistent()).flat_map(|plan| &plan.placements);
     let restarted: BTreeSet<u32> = placements.filter(|one| spec.awaits_start(one)).map(|one| one.slot).collect();
     let is_open = |slot: u32| restarted.contains(&slot) || plan.is_none_or(|plan| !is_completed(plan, slot, revision));
-    let open = slots.iter().filter(|slot| is_open(**slot)).count();
+    let completed = plan.into_iter().flat_map(|plan| &plan.completed).map(|done| done.slot);
+    let open =
+        slots.count() as usize - BTreeSet::from_iter(completed.filter(|slot| slots.contains(*slot) && !is_open(*slot))).len();
     let Some(parallelism) = spec.task.as_ref().and_then(|task| task.parallelism) else { return open };
     // Lowering the parallelism stops no instance.
     let placed = plan.into_iter().flat_map(|plan| &plan.placements).filter(|one| one.revision == revision);

@@ -1,106 +1,195 @@
 //! Expands again only the resources that a change affects.
+//!
+//! *Invariant:* whatever an expansion reads from the state is among its `Values`, or is checked by `Change::is_read_by`.
 
 use super::{
-    db, expand, expand_records,
+    db, insert_expansion,
     proxy::{
-        self,
-        backends::{Member, Resolver, may_differ, proxy_records, record_backends},
+        backends::{
+            Member, Resolver,
+            autoscaled::{is_counted, named_job},
+            backend_service, may_differ, record_backends,
+        },
+        instances,
     },
+    remove_unowned,
 };
 use crate::planner::changes::Changes;
 use api::{
-    ClusterState,
-    resource::{Backend, Kind, Record, Spec},
+    ClusterState, Name,
+    primitives::diff::changed_keys,
+    resource::{Backend, DbClient, Kind, Record, Spec, frontend::backend::BackendTarget},
 };
+use imbl::OrdMap;
 use std::{net::Ipv4Addr, sync::Arc};
 
-/// Remembers the values from plans and reports, such as backend addresses, that resources were last expanded with. Cheap to clone.
+/// Remembers what each resource was last expanded with. Cheap to clone.
 #[derive(Clone, Default)]
-pub struct Expander(Arc<Inputs>);
-
-#[derive(Default)]
-struct Inputs {
-    /// The state that the values were taken from.
-    state: ClusterState,
-    /// The backends of each load balancer and web server, with their members.
-    backends: Vec<Vec<Arc<ResolvedBackend>>>,
-    /// The replica's address and the named clients of each database.
-    databases: Vec<DatabaseInputs>,
-    checked_by_keepalived: Vec<Option<Ipv4Addr>>,
+pub struct Expander {
+    seen: Arc<ClusterState>,
+    resources: OrdMap<(Kind, Name), Arc<Expanded>>,
+    /// The owners that the last update left in its state.
+    owners: OrdMap<Name, (Kind, Name)>,
 }
 
-type ResolvedBackend = (Backend, Vec<Member>);
-type DatabaseInputs = (Option<Ipv4Addr>, Option<Arc<db::clients::Access>>);
+struct Expanded {
+    record: Arc<Record>,
+    values: Values,
+    /// The names of the generated containers and jobs.
+    workloads: Vec<Name>,
+    /// The keys of the rendered files.
+    files: Vec<String>,
+}
+
+/// What the expansion of a resource takes from workloads, plans and reports.
+#[derive(PartialEq)]
+struct Values {
+    backends: Vec<Arc<(Backend, Vec<Member>)>>,
+    /// The address of a database's replica, or those of the containers that keepalived checks.
+    addresses: Vec<Option<Ipv4Addr>>,
+    access: Option<Arc<db::clients::Access>>,
+}
+
+/// Returns the resources that have an expansion.
+fn resources(state: &ClusterState) -> impl Iterator<Item = &Arc<Record>> {
+    Kind::MANAGED.into_iter().chain([Kind::Endpoint]).flat_map(|kind| state.records.of_kind(kind))
+}
 
 impl Expander {
-    /// Brings the containers, jobs and files of the resources in `state` up to date. `state` must derive from the one that was
-    /// passed last.
-    pub fn update(&mut self, state: &mut ClusterState) {
-        let (old, seen) = (&self.0, ClusterState { baseline: None, ..state.clone() });
-        let is_stored_same = old.state.records.is_same(&seen.records)
-            && old.state.servers.ptr_eq(&seen.servers)
-            && old.state.issued.ptr_eq(&seen.issued)
-            && old.state.cluster == seen.cluster;
-        let new = if is_stored_same { old.updated(seen) } else { Inputs::new(seen) };
-        if !is_stored_same || old.checked_by_keepalived != new.checked_by_keepalived {
-            expand(state);
-        } else {
-            let proxies = proxy_records(&new.state).zip(old.backends.iter().zip(&new.backends).map(|(old, new)| old != new));
-            let databases = databases(&new.state).zip(old.databases.iter().zip(&new.databases).map(|(old, new)| old != new));
-            expand_records(state, proxies.chain(databases).filter_map(|(record, differs)| differs.then_some(record)));
+    /// Brings the containers, jobs and files of the resources in `state` up to date, and returns how many resources it has
+    /// expanded.
+    pub fn update(&mut self, state: &mut ClusterState) -> usize {
+        let new = Arc::new(ClusterState { baseline: None, ..state.clone() });
+        let old = std::mem::replace(&mut self.seen, Arc::clone(&new));
+        // The state has not kept the last expansion, as when a transaction assumes another one.
+        if state.owners != self.owners {
+            (state.owners, state.rendered, state.forwards, self.resources, self.owners) = Default::default();
+            remove_unowned(state, new.owners.keys());
         }
-        self.0 = Arc::new(new);
-    }
-}
-
-impl Inputs {
-    fn new(state: ClusterState) -> Self {
-        let backends = {
-            let resolver = Resolver::new(&state);
-            proxy_records(&state)
-                .map(|record| record_backends(record).iter().map(|one| resolve(&resolver, one)).collect())
-                .collect()
-        };
-        let databases =
-            databases(&state).map(|record| (db::replica_address(&state, &record.name), access(&state, record))).collect();
-        Self { backends, databases, checked_by_keepalived: proxy::instances::checked_addresses(&state), state }
-    }
-
-    /// Returns the values for a state that has the same records.
-    fn updated(&self, state: ClusterState) -> Self {
-        if self.backends.is_empty() && self.databases.is_empty() {
-            return Self::new(state);
+        if self.resources.is_empty() && resources(&new).next().is_none() {
+            return 0;
         }
-        let changes = Changes::between(&self.state, &state);
-        let backends = {
-            let resolver = Resolver::new(&state);
-            let backend = |known: &Arc<ResolvedBackend>| match may_differ(&known.0, &self.state, &state, &changes) {
-                true => resolve(&resolver, &known.0),
-                false => Arc::clone(known),
-            };
-            self.backends.iter().map(|known| known.iter().map(backend).collect()).collect()
-        };
-        let has_new_leases = self.state.index().changed_networks(&state.index()).next().is_some();
-        let database = |(record, (_, known)): (&Record, &DatabaseInputs)| {
-            let is_stale = has_new_leases || matches!(&record.spec, Spec::Db(spec) if db::clients::are_affected(spec, &changes));
-            (db::replica_address(&state, &record.name), if is_stale { access(&state, record) } else { known.clone() })
-        };
-        let databases = databases(&state).zip(&self.databases).map(database).collect();
-        Self { backends, databases, checked_by_keepalived: proxy::instances::checked_addresses(&state), state }
+        let (change, mut stale) = (Change::between(&old, &new), Vec::new());
+        for record in resources(&new) {
+            let id = (record.spec.kind(), record.name.clone());
+            let known = self.resources.get(&id).filter(|known| known.record == *record && !change.is_read_by(&record.spec));
+            let values = change.values(record, known.map(|known| &known.values));
+            if known.is_none_or(|known| known.values != values) {
+                stale.push((id, Arc::clone(record), values));
+            }
+        }
+        let deleted = self
+            .resources
+            .keys()
+            .take_while(|_| change.has_records)
+            .filter(|(kind, name)| new.records.get(*kind, name).is_none());
+        let replaced: Vec<_> = deleted.chain(stale.iter().map(|(id, ..)| id)).cloned().collect();
+        let former: Vec<_> = replaced.iter().filter_map(|id| self.resources.remove(id)).collect();
+        former.iter().for_each(|one| one.withdraw(state));
+        let count = stale.len();
+        for (id, record, values) in stale {
+            let (workloads, files) = insert_expansion(state, &change.resolver, &record);
+            self.resources.insert(id, Arc::new(Expanded { record, values, workloads, files }));
+        }
+        remove_unowned(state, former.iter().flat_map(|one| &one.workloads));
+        self.owners = state.owners.clone();
+        count
     }
 }
 
-fn resolve(resolver: &Resolver<'_>, backend: &Backend) -> Arc<ResolvedBackend> {
-    Arc::new((backend.clone(), resolver.proxy_members(backend)))
+impl Expanded {
+    /// Removes the expansion from the state, except for its specs, most of which the next one keeps.
+    fn withdraw(&self, state: &mut ClusterState) {
+        self.workloads.iter().for_each(|name| drop(state.owners.remove(name)));
+        self.files.iter().for_each(|key| drop(state.rendered.remove(key)));
+        if self.record.spec.kind() == Kind::Lb {
+            state.forwards.remove(&self.record.name);
+        }
+    }
 }
 
-fn databases(state: &ClusterState) -> impl Iterator<Item = &Record> {
-    state.records.of_kind(Kind::Db).map(AsRef::as_ref)
+/// What differs between two states.
+struct Change<'a> {
+    old: &'a ClusterState,
+    new: &'a ClusterState,
+    resolver: Resolver<'a>,
+    changes: Changes,
+    has_records: bool,
+    has_networks: bool,
+    has_leases: bool,
+    /// Whether a server has joined, left or got another subnet.
+    has_subnets: bool,
 }
 
-fn access(state: &ClusterState, record: &Record) -> Option<Arc<db::clients::Access>> {
-    match &record.spec {
-        Spec::Db(spec) if !spec.clients.is_empty() => Some(Arc::new(db::clients::access(state, spec))),
-        _ => None,
+impl<'a> Change<'a> {
+    fn between(old: &'a ClusterState, new: &'a ClusterState) -> Self {
+        let subnet = |state: &ClusterState, name: &Name| state.servers.get(name).map(|server| server.subnet);
+        Self {
+            old,
+            new,
+            resolver: Resolver::new(new),
+            changes: Changes::between(old, new),
+            has_records: !old.records.is_same(&new.records),
+            has_networks: old.records.map(Kind::Network) != new.records.map(Kind::Network),
+            has_leases: old.index().changed_networks(&new.index()).next().is_some(),
+            has_subnets: changed_keys(&old.servers, &new.servers).any(|name| subnet(old, name) != subnet(new, name)),
+        }
+    }
+
+    /// Whether a stored object that the expansion of this resource reads has changed.
+    fn is_read_by(&self, spec: &Spec) -> bool {
+        let Self { old, new, .. } = self;
+        let server = |name: &Name| self.changes.servers.contains(name) && old.servers.get(name) != new.servers.get(name);
+        let certificate = |host: &str| old.issued.get(host) != new.issued.get(host);
+        old.cluster != new.cluster
+            || spec.instance_servers().iter().any(server)
+            || spec.floating_ip().is_some_and(|floating| floating.servers.iter().any(server))
+            || (!old.issued.ptr_eq(&new.issued) && spec.frontends().iter().filter_map(|front| front.host).any(certificate))
+            || match spec {
+                Spec::Db(db) => {
+                    let client =
+                        |client: &DbClient| self.has_networks || matches!(client, DbClient::Server(name) if server(name));
+                    db.replica.iter().chain([&db.server]).any(server) || db.clients.iter().any(client)
+                }
+                Spec::Lb(lb) => lb.image.is_none() && self.has_subnets,
+                _ => false,
+            }
+    }
+
+    /// Returns the values of a resource. Those that cannot have changed are taken from `known`.
+    fn values(&self, record: &Record, known: Option<&Values>) -> Values {
+        let resolve = |backend: &Backend| match record.spec {
+            Spec::Webserver(_) => Arc::new((backend.clone(), self.resolver.site_pool(backend))),
+            _ => Arc::new((backend.clone(), self.resolver.proxy_members(backend))),
+        };
+        let backends = match known.map(|known| known.backends.iter()) {
+            Some(all) => all.map(|one| if self.affects(&one.0) { resolve(&one.0) } else { Arc::clone(one) }).collect(),
+            None => record_backends(record).iter().map(resolve).collect(),
+        };
+        let Spec::Db(spec) = &record.spec else {
+            return Values { backends, addresses: instances::checked_addresses(self.new, record), access: None };
+        };
+        let managed = |name: &Name| self.has_records && self.old.records.managed(name) != self.new.records.managed(name);
+        let is_stale = self.has_leases
+            || db::clients::are_affected(spec, &self.changes)
+            || spec.clients.iter().filter_map(DbClient::name).any(managed);
+        let access = match known.filter(|_| !is_stale) {
+            Some(known) => known.access.clone(),
+            None => (!spec.clients.is_empty()).then(|| Arc::new(db::clients::access(self.new, spec))),
+        };
+        Values { backends, addresses: vec![db::replica_address(self.new, &record.name)], access }
+    }
+
+    /// Whether a backend may have other members.
+    fn affects(&self, backend: &Backend) -> bool {
+        // The address of an autoscaled job's holder depends on the backends of all proxies.
+        let has_rule = |state: &ClusterState| named_job(state, backend).is_some_and(|(job, _)| is_counted(state, &job.name));
+        may_differ(backend, self.old, self.new, &self.changes)
+            || match backend.place {
+                BackendTarget::Address(_) => self.has_subnets,
+                BackendTarget::Vservice(..) => self.has_records,
+                _ if self.has_networks || self.has_subnets && backend_service(backend).is_some() => true,
+                _ => self.has_records && (has_rule(self.old) || has_rule(self.new)),
+            }
     }
 }

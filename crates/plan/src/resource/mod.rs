@@ -101,37 +101,29 @@ pub fn builtin(state: &ClusterState, kind: Kind) -> Option<Record> {
 pub fn expand(state: &mut ClusterState) {
     let seen = state.clone();
     (state.owners, state.rendered, state.forwards) = Default::default();
-    insert_expansions(state, &seen, seen.records.without_manifests().map(AsRef::as_ref));
+    let resolver = Resolver::new(&seen);
+    for record in seen.records.without_manifests() {
+        insert_expansion(state, &resolver, record);
+    }
+    remove_unowned(state, seen.owners.keys());
 }
 
-/// Like [`expand`], for some resources whose specs have not changed.
-fn expand_records<'r>(state: &mut ClusterState, records: impl Iterator<Item = &'r Record>) {
-    let records: Vec<&Record> = records.collect();
-    if records.is_empty() {
-        return;
-    }
-    let seen = state.clone();
-    let is_replaced =
-        |(kind, name): &(Kind, Name)| records.iter().any(|record| (record.spec.kind(), &record.name) == (*kind, name));
-    state.owners = seen.owners.clone().into_iter().filter(|(_, owner)| !is_replaced(owner)).collect();
-    insert_expansions(state, &seen, records.into_iter());
+/// Adds the expansion of a resource to the state. Returns the names of its workloads, and the keys of its files.
+fn insert_expansion(state: &mut ClusterState, resolver: &Resolver<'_>, record: &Record) -> (Vec<Name>, Vec<String>) {
+    let Expansion { containers, jobs, forward, texts, .. } = expand_with_resolver(resolver, record);
+    let names: Vec<Name> = containers.iter().map(|spec| &spec.name).chain(jobs.iter().map(|spec| &spec.name)).cloned().collect();
+    let keys = texts.iter().map(|(key, _)| key.clone()).collect();
+    state.owners.extend(names.iter().map(|name| (name.clone(), (record.spec.kind(), record.name.clone()))));
+    containers.into_iter().for_each(|spec| insert_if_changed(&mut state.containers, spec.name.clone(), spec));
+    jobs.into_iter().for_each(|spec| insert_if_changed(&mut state.jobs, spec.name.clone(), spec));
+    state.forwards.extend(forward.map(|forward| (record.name.clone(), forward)));
+    state.rendered.extend(texts.into_iter().map(|(key, text)| (key, ProjectedContent { version: content_version(&text), text })));
+    (names, keys)
 }
 
-/// Adds the expansions of these records in the state `seen`, and removes the workloads that no longer have an owner.
-fn insert_expansions<'r>(state: &mut ClusterState, seen: &ClusterState, records: impl Iterator<Item = &'r Record>) {
-    let resolver = Resolver::new(seen);
-    for record in records {
-        let Expansion { containers, jobs, forward, texts, .. } = expand_with_resolver(&resolver, record);
-        let names = containers.iter().map(|spec| &spec.name).chain(jobs.iter().map(|spec| &spec.name));
-        state.owners.extend(names.map(|name| (name.clone(), (record.spec.kind(), record.name.clone()))));
-        containers.into_iter().for_each(|spec| insert_if_changed(&mut state.containers, spec.name.clone(), spec));
-        jobs.into_iter().for_each(|spec| insert_if_changed(&mut state.jobs, spec.name.clone(), spec));
-        state.forwards.extend(forward.map(|forward| (record.name.clone(), forward)));
-        state
-            .rendered
-            .extend(texts.into_iter().map(|(key, text)| (key, ProjectedContent { version: content_version(&text), text })));
-    }
-    for gone in seen.owners.keys().filter(|name| !state.owners.contains_key(*name)) {
+/// Removes those of these generated workloads that no longer have an owner.
+fn remove_unowned<'a>(state: &mut ClusterState, names: impl Iterator<Item = &'a Name>) {
+    for gone in names.filter(|name| !state.owners.contains_key(*name)) {
         state.containers.remove(gone);
         state.jobs.remove(gone);
     }

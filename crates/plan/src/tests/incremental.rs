@@ -1,11 +1,12 @@
 //! Checks that everything which follows the cluster state change by change gives the same result as a computation from scratch.
 
 use super::{
+    expansion::Expansions,
     random_histories::{events, initial_cluster, is_applicable},
-    simulation::{World, name, world},
+    simulation::{name, world},
 };
-use crate::{ClusterTables, Expander, Refreshed, ServerFeed, expand, propose, propose_with_baseline};
-use api::{ClusterState, Name, Timestamp, assignment::Assignment, report::SectionReport, resource::Record};
+use crate::{ClusterTables, Refreshed, ServerFeed, propose, propose_with_baseline};
+use api::{ClusterState, Name, Timestamp, assignment::Assignment, report::SectionReport};
 use proptest::prelude::*;
 use serde_json::json;
 use std::{collections::BTreeMap, sync::Arc};
@@ -92,38 +93,16 @@ fn other_event() -> impl Strategy<Value = String> {
     prop::sample::select(all).prop_map(str::to_owned)
 }
 
-fn load_balancer(which: &str, backends: &[&str]) -> Arc<Record> {
-    let record = json!({
-        "kind": "lb", "name": which, "generation": 1, "created": 1, "changed": 1,
-        "spec": {"servers": ["s1"], "port": 80, "image": {"name": "haproxy"}, "backends": backends},
-    });
-    Arc::new(api::json::from_value(record).unwrap())
-}
-
-/// Checks the expansion of two load balancers in front of the world's workloads. `state` keeps the former expansion.
-fn check_expansion(world: &World, expander: &mut Expander, state: &mut ClusterState) {
-    let own = state.containers.clone().into_iter().filter(|(name, _)| state.owners.contains_key(name));
-    let containers = own.chain(world.state.containers.clone()).collect();
-    let ClusterState { records, owners, rendered, forwards, .. } = state.clone();
-    *state = ClusterState { records, owners, rendered, forwards, containers, ..world.state.clone() };
-    let mut expected = state.clone();
-    expand(&mut expected);
-    expander.update(state);
-    assert!(!state.rendered.is_empty());
-    assert_eq!((&state.rendered, &state.containers, &state.owners), (&expected.rendered, &expected.containers, &expected.owners));
-}
-
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, max_shrink_iters: 0, cases: ProptestConfig::default().cases / 8, ..ProptestConfig::default() })]
 
     #[test]
-    fn incremental_results_equal_those_from_scratch(start in initial_cluster(), events in events(), others in prop::collection::vec(other_event(), 40)) {
+    fn incremental_results_equal_those_from_scratch(start in initial_cluster(), events in events(), others in prop::collection::vec(other_event(), 40), edits in prop::collection::vec(0..60usize, 160)) {
         let mut world = world(&start);
         world.follower = None;
         world.run("network blue\nsettle");
-        let (mut follower, mut expander, mut expanded) = (Follower::default(), Expander::default(), world.state.clone());
-        expanded.records.insert(load_balancer("one", &["job:a", "c2:80"]));
-        expanded.records.insert(load_balancer("two", &["job:d", "10.0.2.3:80"]));
+        let (mut follower, mut expansions) = (Follower::default(), Expansions::new());
+        let mut edits = edits.into_iter();
         for event in events.iter().zip(&others).flat_map(|(event, other)| [event.as_str(), "look", other, "look"]) {
             if is_applicable(&world, event) {
                 world.run(event);
@@ -131,7 +110,8 @@ proptest! {
             let mut state = world.state.clone();
             ask_for_names(&mut state, "s2", &["a", "b-1.b", "www", "d", "10.0.2.3", "10.0.1.2"]);
             follower.check(&state, world.now);
-            check_expansion(&world, &mut expander, &mut expanded);
+            expansions.edit(edits.next().unwrap_or(usize::MAX));
+            expansions.check(&world);
         }
     }
 }
@@ -148,4 +128,12 @@ fn a_partial_table_has_only_the_names_that_its_server_asked_for() {
     assert_eq!(Vec::from_iter(table("s2").names.keys()), ["db-1.db", "web"]);
     assert_eq!(table("s2").covered, Some([address, "missing".to_owned(), "web".to_owned()].into()));
     assert_eq!(*table("s1"), crate::name_table(&world.state), "an older agent cannot ask, and gets all names");
+}
+
+#[test]
+fn a_new_count_changes_no_entry_of_the_index() {
+    let mut world = world("server s1 8G 4\nserver s2 8G 4\njob web 4");
+    let before = world.run("settle").state.index();
+    let after = ClusterState { last_index: before.clone(), ..world.run("scale web 5").state.clone() }.index();
+    assert_eq!((before.changed_workloads(&after).len(), before.changed_servers(&after).count()), (1, 0));
 }

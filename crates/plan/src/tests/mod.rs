@@ -1,12 +1,15 @@
 //! Scenario and property tests of the planner. Most drive a simulated cluster with a script of one-line commands.
 
+mod by_slot;
 mod db_clients;
 mod derived_state;
+mod expansion;
 mod explanations;
 mod fleets;
 mod image_copies;
 mod incremental;
 mod isolation;
+mod job_summaries;
 mod network;
 mod platforms;
 mod proxy_instances;

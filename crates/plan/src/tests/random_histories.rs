@@ -77,7 +77,7 @@ pub fn is_applicable(world: &World, event: &str) -> bool {
     let words: Vec<&str> = event.split_whitespace().collect();
     match words[0] {
         "scale" | "upgrade" | "stop" | "start" => world.state.jobs.contains_key(words[1]),
-        "fail" | "sick" | "done" => {
+        "fail" | "sick" | "busy" | "well" | "done" => {
             let (job, slot) = words[1].split_once('/').unwrap();
             let runs = |plan: &api::plan::JobPlan| {
                 plan.placements.iter().any(|one| one.slot.to_string() == slot && one.wanted == api::plan::Wanted::Run)

@@ -202,6 +202,7 @@ impl World {
             "lose" => self.liveness(words[0], Liveness::Lost),
             "away" => self.liveness(words[0], Liveness::AgentAway),
             "unknown" => self.liveness(words[0], Liveness::Unknown),
+            "slow" => drop(self.up.remove(words[0])),
             "back" => self.liveness(words[0], Liveness::Alive),
             "drain" => self.draining(words[0], true),
             "undrain" => self.draining(words[0], false),
@@ -404,6 +405,12 @@ impl World {
             let then = show(&apply(&next, &again));
             panic!("planning the result again changes it: {:?}\n{}---\n{}---\n{then}", again.notes, self.show(), show(&next));
         }
+        self.accept(proposal)
+    }
+
+    /// Like [`Self::step`], for a proposal that may leave work for the next pass.
+    pub fn accept(&mut self, proposal: Proposal) -> Proposal {
+        let next = apply(&self.state, &proposal);
         let violations = check(&next);
         assert!(violations.is_empty(), "{violations:#?}\n{}", show(&next));
         for (name, plan) in &proposal.jobs {
@@ -510,7 +517,7 @@ impl World {
 
     pub fn plan(&self, job: &str) -> &JobPlan {
         static NONE: JobPlan = JobPlan {
-            placements: Vec::new(),
+            placements: api::plan::SlotList::new(),
             waiting: Vec::new(),
             rollout: None,
             failures: Vec::new(),

@@ -19,8 +19,8 @@ pub(crate) mod withdrawal;
 use crate::workload::{slots::Slots, template::template_of};
 use api::{
     ClusterState, Name,
-    cluster::{index::PlacementIndex, visits},
-    plan::{ContainerPlan, JobPlan, Owner, Placement},
+    cluster::index::PlacementIndex,
+    plan::{ContainerPlan, JobPlan, Owner, Placement, Placements},
     spec::{ContainerSpec, JobSpec, Offers, PodTemplate, Power},
 };
 use std::{net::Ipv4Addr, sync::Arc};
@@ -114,13 +114,12 @@ impl<'a> Workload<'a> {
     }
 
     /// Returns the placements of all the workload's instances, including those that are draining or stopping.
-    pub fn placements(self) -> &'a [Placement] {
-        let own: &[Placement] = match self.kind {
-            WorkloadKind::Container(_, plan) => plan.map_or(&[], |plan| plan.placement.as_slice()),
-            WorkloadKind::Job(_, plan) => plan.map_or(&[], |plan| &plan.placements),
+    pub fn placements(self) -> Placements<'a> {
+        let own = match self.kind {
+            WorkloadKind::Container(_, plan) => plan.map(|plan| plan.placement.as_slice().into()),
+            WorkloadKind::Job(_, plan) => plan.map(|plan| plan.placements.view()),
         };
-        visits::add(own.len());
-        own
+        own.unwrap_or_default()
     }
 
     /// Returns the desired number of instances.

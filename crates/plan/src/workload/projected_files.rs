@@ -71,11 +71,10 @@ pub fn resource_users(state: &ClusterState, kind: Kind, name: &Name) -> Vec<Name
     };
     let lone = state.containers.iter().filter(|(_, spec)| uses(&spec.template)).map(|(user, _)| user);
     let jobs = state.jobs.iter().filter(|(job, spec)| {
-        let placed = state.job_plans.get(*job).into_iter().flat_map(|plan| &plan.placements);
         // A run that has ended never starts an instance again.
         let is_over = spec.run.is_some() && task_status(state, spec).is_some_and(|status| status.ended.is_some());
         !is_over && uses(&spec.template)
-            || placed.into_iter().any(|one| template_of(spec, one.revision).is_some_and(|old| uses(old)))
+            || state.placed_revisions(job).into_iter().any(|revision| template_of(spec, revision).is_some_and(|old| uses(old)))
     });
     let rules = resource::network::rule::rules_involving(state, name).map(|(rule, _)| rule).filter(|_| kind == Kind::Network);
     lone.chain(jobs.map(|(user, _)| user)).chain(rules).cloned().collect()

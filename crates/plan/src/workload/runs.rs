@@ -123,7 +123,7 @@ const fn without_run(at: Timestamp, state: RunState, message: Option<String>) ->
 fn view(state: &ClusterState, spec: &JobSpec) -> Option<RunView> {
     let (run, plan) = (spec.run.as_ref()?, state.job_plans.get(&spec.name));
     let status = task_status(state, spec).cloned().unwrap_or_default();
-    let instance = plan.and_then(|plan| plan.placements.iter().rfind(|one| one.wanted == Wanted::Run));
+    let instance = plan.and_then(|plan| plan.placements.iter().filter(|one| one.wanted == Wanted::Run).max_by_key(|one| one.id));
     let waiting = plan.and_then(|plan| plan.waiting.first()).map(|waiting| waiting.reasons.join("; "));
     Some(RunView {
         name: Some(spec.name.clone()),

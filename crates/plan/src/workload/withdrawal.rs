@@ -9,10 +9,14 @@ use crate::{
 use api::{
     ClusterState, InstanceId, Name, Span,
     plan::{JobPlan, Placement, Wanted},
-    resource::Kind,
+    resource::{Backend, Kind},
     spec::JobSpec,
 };
-use std::{collections::BTreeSet, net::Ipv4Addr};
+use std::{
+    cell::LazyCell,
+    collections::{BTreeMap, BTreeSet},
+    net::Ipv4Addr,
+};
 
 /// The timeout for all servers to remove an instance from a frontend, such as a load balancer or a published port. Together with
 /// [`WATCHER_DELAY`] it fits into the default drain timeout.
@@ -45,17 +49,21 @@ pub struct Withdrawal {
 
 /// Returns the draining instances that must be taken out of traffic, grouped by job. Instances in `known` are skipped.
 pub fn withdrawals(state: &ClusterState, known: &BTreeSet<InstanceId>) -> Vec<Withdrawal> {
-    let of_job = |(name, plan): (&Name, &std::sync::Arc<JobPlan>)| {
-        let draining: Vec<_> =
-            plan.placements.iter().filter(|one| one.wanted == Wanted::Drain && !known.contains(&one.id)).collect();
-        let spec = state.jobs.get(name).filter(|_| !draining.is_empty())?;
+    let (index, mut by_job) = (state.index(), BTreeMap::<&Name, Vec<&Placement>>::new());
+    for (_, placed) in index.draining().iter().filter(|(id, _)| !known.contains(id)) {
+        if let Some(job) = placed.workload.job() {
+            by_job.entry(job).or_default().push(&placed.placement);
+        }
+    }
+    let of_job = |(name, draining): (&Name, Vec<&Placement>)| {
+        let (spec, plan) = (state.jobs.get(name)?, state.job_plans.get(name)?);
         let has_frontend = has_frontend(state, spec, plan);
         // A slot with data stops its old instance before it starts the new one, so the slot is out of service in the meantime.
         let stops_first = |old: &&Placement| {
             let has_data = plan.homes.iter().any(|home| home.slot == old.slot);
             has_data
                 && (old.slot <= spec.count || spec.placement.global)
-                && !plan.placements.iter().any(|one| one.slot == old.slot && one.wanted == Wanted::Run)
+                && !plan.placements.in_slot(old.slot).iter().any(|one| one.wanted == Wanted::Run)
         };
         let others_serve = plan.placements.iter().any(|one| one.wanted == Wanted::Run && state.is_ready(one));
         let delay = if !others_serve || !has_frontend && draining.iter().all(stops_first) {
@@ -73,10 +81,7 @@ pub fn withdrawals(state: &ClusterState, known: &BTreeSet<InstanceId>) -> Vec<Wi
             delay,
         })
     };
-    let index = state.index();
-    let jobs: BTreeSet<&Name> =
-        index.draining().iter().filter(|(id, _)| !known.contains(id)).map(|(_, placed)| placed.workload.name()).collect();
-    jobs.into_iter().filter_map(|job| state.job_plans.get_key_value(job)).filter_map(of_job).collect()
+    by_job.into_iter().filter_map(of_job).collect()
 }
 
 fn address_of(state: &ClusterState, spec: &JobSpec, placement: &Placement) -> Option<Ipv4Addr> {
@@ -93,13 +98,21 @@ pub(crate) fn has_frontend(state: &ClusterState, spec: &JobSpec, plan: &JobPlan)
     {
         return true;
     }
-    let own: BTreeSet<Ipv4Addr> = plan.placements.iter().filter_map(|one| address_of(state, spec, one)).collect();
+    // A backend resolves to no address while the job's only instance drains, so first check whether one names the job.
+    if backends::all(state).any(|backend| may_name(&backend.to_string(), spec)) {
+        return true;
+    }
+    let own = LazyCell::new(|| BTreeSet::from_iter(plan.placements.iter().filter_map(|one| address_of(state, spec, one))));
     let resolver = Resolver::new(state);
-    // A backend resolves to no address while the job's only instance drains, so also check whether the backend names the job.
-    backends::all(state).any(|backend| {
-        let mut addresses = resolver.members(&backend).into_iter().filter_map(|member| member.address());
-        may_name(&backend.to_string(), spec) || addresses.any(|at| own.contains(at.ip()))
-    })
+    unnamed_backends(state)
+        .flat_map(|backend| resolver.members(&backend))
+        .filter_map(|one| one.address())
+        .any(|at| own.contains(at.ip()))
+}
+
+/// Returns the backends that do not name a job or container.
+fn unnamed_backends(state: &ClusterState) -> impl Iterator<Item = Backend> {
+    backends::all(state).filter(|backend| backends::named_workload(state, backend).is_none())
 }
 
 /// Whether a proxy may track the job's instances by itself, through a discovery endpoint's catalog or through DNS.
@@ -107,7 +120,7 @@ fn has_watchers(state: &ClusterState, spec: &JobSpec) -> bool {
     let mut endpoints = state.records.in_scope(Kind::Endpoint, api::project::ProjectScope::One(spec.name.project()));
     let is_in_catalog = !spec.offers.services.is_empty() && endpoints.next().is_some();
     let resolver = Resolver::new(state);
-    let mut members = backends::all(state).flat_map(|backend| resolver.members(&backend));
+    let mut members = unnamed_backends(state).flat_map(|backend| resolver.members(&backend));
     is_in_catalog || members.any(|member| member.address().is_none() && may_name(&member.target, spec))
 }
 

@@ -21,6 +21,7 @@ use std::{
     time::Duration,
 };
 use store::{Commit, Event, Store, Write, memory::Memory};
+use tokio::sync::watch;
 use wire::{
     encryption::SealKey,
     identity::{Authority, ClusterAuthority, Principal, Subject},
@@ -30,6 +31,8 @@ const INSTANCES_PER_SERVER: u32 = 200;
 
 pub struct Manager {
     pub services: Services,
+    /// The agents report the instances with lower ids as ready, and the others as starting.
+    pub ready_below: watch::Sender<u64>,
     stored: Arc<AtomicUsize>,
     sent: Arc<AtomicUsize>,
 }
@@ -48,8 +51,10 @@ pub fn parse<T: DeserializeOwned>(value: Value) -> T {
     api::json::from_value(value).unwrap()
 }
 
+/// The deadline is long, because it runs on the real clock while the test keeps instances starting.
 pub fn template() -> Value {
-    json!({"containers": [{"name": "main", "image": {"name": "web:latest", "digest": "sha256:00"}, "limits": {"memory": 8 << 20}}]})
+    let main = json!({"name": "main", "image": {"name": "web:latest", "digest": "sha256:00"}, "limits": {"memory": 8 << 20}});
+    json!({"containers": [main], "healthy_deadline": 600_000})
 }
 
 fn store_entries(instances: u32) -> Vec<Write> {
@@ -81,7 +86,7 @@ fn store_entries(instances: u32) -> Vec<Write> {
 }
 
 impl Manager {
-    /// Starts a cluster whose jobs `large` and `small` have this many ready instances together.
+    /// Starts a cluster whose jobs `large` and `small` have this many instances together, of which half are ready.
     pub async fn start(instances: u32) -> Self {
         let (store, scope, own) = (Arc::new(Memory::default()), Scope::new(), parse::<Name>(json!("s1")));
         store.commit(Commit { guards: Vec::new(), writes: store_entries(instances) }).await.unwrap();
@@ -93,7 +98,8 @@ impl Manager {
         let authority = Arc::new(ClusterAuthority::in_memory(&identity, authority).unwrap());
         let services =
             Services::new(Assembly { cluster, authority, port: 0, meters, providers, repositories: "none".into(), scope });
-        let manager = Self { services: services.clone(), stored: Arc::default(), sent: Arc::default() };
+        let ready_below = watch::Sender::new(u64::from(instances / 2));
+        let manager = Self { services: services.clone(), ready_below, stored: Arc::default(), sent: Arc::default() };
         let stored = Arc::clone(&manager.stored);
         services.scope.job(async move {
             while let Ok(event) = commits.next().await {
@@ -104,7 +110,12 @@ impl Manager {
         });
         for server in services.cluster.state().servers.keys() {
             services.cluster.cache().set_liveness(server, Liveness::Alive);
-            services.scope.job(run_agent(services.clone(), server.clone(), Arc::clone(&manager.sent)));
+            services.scope.job(run_agent(
+                services.clone(),
+                server.clone(),
+                Arc::clone(&manager.sent),
+                manager.ready_below.subscribe(),
+            ));
         }
         services.start().await.unwrap();
         reconcile::start(&services);
@@ -128,21 +139,32 @@ impl Manager {
     }
 }
 
-async fn run_agent(services: Services, server: Name, sent: Arc<AtomicUsize>) {
+async fn run_agent(services: Services, server: Name, sent: Arc<AtomicUsize>, mut ready_below: watch::Receiver<u64>) {
     let (sessions, peer) = (services.sessions(), Principal::Server { name: server.clone(), fingerprint: "00".to_owned() });
     let mut report: Report = parse(json!({"server": server, "generation": 0, "instances": {}, "images": ["sha256:00"]}));
-    let ready: InstanceReport = parse(json!({"phase": "running", "health": "healthy"}));
+    let [ready, starting]: [InstanceReport; 2] =
+        ["healthy", "starting"].map(|health| parse(json!({"phase": "running", "health": health})));
     sessions.report(&peer, report.clone()).unwrap();
     let (mut updates, mut held) = (services.assignments.stream(server, true).boxed(), None::<Assignment>);
-    while let Some(update) = updates.next().await {
-        // The first copy is not part of any change, and encoding it would only slow the test.
-        sent.fetch_add(held.as_ref().map_or(0, |_| serde_json::to_vec(&update).unwrap().len()), Relaxed);
-        let assignment = match update {
-            AssignmentUpdate::Full(whole) => Arc::unwrap_or_clone(whole),
-            AssignmentUpdate::Delta(delta) => delta.apply(held.as_ref().unwrap()).unwrap(),
-        };
-        let instances =
-            assignment.pods.iter().filter(|(_, pod)| pod.wanted == Wanted::Run).map(|(id, _)| (*id, ready.clone())).collect();
+    loop {
+        tokio::select! {
+            biased;
+            Some(update) = updates.next() => {
+                // Neither the first copy nor the periodic repetition of a generation is part of a change.
+                if held.as_ref().is_some_and(|held| held.generation != update.generation()) {
+                    sent.fetch_add(serde_json::to_vec(&update).unwrap().len(), Relaxed);
+                }
+                held = Some(match update {
+                    AssignmentUpdate::Full(whole) => Arc::unwrap_or_clone(whole),
+                    AssignmentUpdate::Delta(delta) => delta.apply(held.as_ref().unwrap()).unwrap(),
+                });
+            }
+            Ok(()) = ready_below.changed() => {}
+            else => return,
+        }
+        let (Some(assignment), limit) = (&held, *ready_below.borrow()) else { continue };
+        let running = assignment.pods.iter().filter(|(_, pod)| pod.wanted == Wanted::Run);
+        let instances = running.map(|(id, _)| (*id, if id.0 < limit { ready.clone() } else { starting.clone() })).collect();
         let fresh = Report { generation: assignment.generation, applied: assignment.generation, instances, ..report.clone() };
         if fresh != report {
             let delta = ReportDelta::between(&report, &fresh);
@@ -150,6 +172,5 @@ async fn run_agent(services: Services, server: Name, sent: Arc<AtomicUsize>) {
             report = delta.apply(&report).unwrap();
             sessions.report(&peer, report.clone()).unwrap();
         }
-        held = Some(assignment);
     }
 }

@@ -11,7 +11,9 @@ impl CgroupLayout {
     /// Kills the processes of the cgroup `path` and removes it, both below the root and below the cgroup of process 1.
     pub fn clear(&self, path: &str) -> Result<()> {
         let of_init = std::fs::read_to_string("/proc/1/cgroup").unwrap_or_default();
-        locations(&of_init, path).iter().try_for_each(|path| self.kill(path).and_then(|()| self.remove_pod(path)))
+        let mut places = locations(&of_init, path);
+        places.retain(|path| self.directories(path).iter().any(|directory| directory.try_exists().unwrap_or(true)));
+        places.iter().try_for_each(|path| self.kill(path).and_then(|()| self.remove_pod(path)))
     }
 }
 

@@ -3,6 +3,7 @@
 pub mod block_io;
 pub mod boot_limits;
 pub mod device_filter;
+mod inherited;
 pub mod join;
 mod leftovers;
 pub mod limits;
@@ -32,7 +33,7 @@ const DEPTH_MAX: u32 = 16;
 const VISIBLE_V1: [&str; 5] = ["cpu", "cpuacct", "cpuset", "memory", "pids"];
 
 /// The cgroup version and mount points of this server.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum CgroupLayout {
     /// Cgroups v1: each hierarchy has one or more controllers. In hybrid mode a v2 hierarchy is mounted too.
     V1 {
@@ -61,15 +62,6 @@ impl CgroupLayout {
             *swap = memory.join("memory.memsw.limit_in_bytes").exists();
         }
         Ok(layout)
-    }
-
-    /// Like [`Self::detect`], but a shim and its children read the mount table only once. It has a line for every pod.
-    pub fn cached() -> Result<Self> {
-        static LAYOUT: std::sync::OnceLock<CgroupLayout> = std::sync::OnceLock::new();
-        match LAYOUT.get() {
-            Some(layout) => Ok(layout.clone()),
-            None => Self::detect().map(|layout| LAYOUT.get_or_init(|| layout).clone()),
-        }
     }
 
     /// Parses the layout from the contents of `/proc/self/mountinfo` (proc_pid_mountinfo(5)).

@@ -12,7 +12,7 @@ use crate::{
         pod::PodShare,
     },
     container::{
-        cdi, devices,
+        cdi, devices, early_mounts,
         launch::{FirstProgram, Program, TERMINAL_SIZE},
         oci_spec::{self, RenderInput},
         transient_errors, tuning,
@@ -106,16 +106,14 @@ impl ContainerSetup<'_> {
             fencing::mount_guard_proc()?;
         }
         rootfs::unmount_netns_dir(&self.task.pod.netns);
+        rootfs::mount_scratch(self.paths().run())?;
         let layout = CgroupLayout::cached()?;
         // The v1 cgroup mounts cannot be relocated for a container with a user namespace. In that namespace the kernel refuses to
         // bind a directory without its submounts (mount_namespaces(7)), and directories owned by the host's root user cannot be
         // entered.
         let apart = !self.container().user_namespace;
         let layout = if apart { join::relocate_v1_mounts(layout, &self.paths().hierarchies())? } else { layout };
-        let (config, program, devices) = self.prepare(&layout)?;
-        let bundle = self.paths().bundle();
-        create_private_dir(&bundle)?;
-        write_file(&bundle.join("config.json"), config.to_string().as_bytes())?;
+        let (mut config, program, devices) = self.prepare(&layout)?;
         let (failure_reader, failure_writer) = sys::pipe().map_err(StartFailure::from)?;
         let terminal = streams.terminal.as_ref().map(AsRawFd::as_raw_fd);
         let first = FirstProgram { program: Program { terminal, ..program }, failure_pipe: failure_writer.as_raw_fd() };
@@ -124,6 +122,12 @@ impl ContainerSetup<'_> {
         } else {
             Membership::default()
         };
+        if apart {
+            early_mounts::make(&mut config, &self.paths().root())?;
+        }
+        let bundle = self.paths().bundle();
+        create_private_dir(&bundle)?;
+        write_file(&bundle.join("config.json"), config.to_string().as_bytes())?;
         let mut container = self.build(&bundle, streams, first)?;
         let pid = container.pid().ok_or_else(|| Error::text("the container has no process"))?.as_raw();
         entered.leave()?;
@@ -148,7 +152,7 @@ impl ContainerSetup<'_> {
                 fs::remove_dir_all(directory).map_err(|e| Error::io("remove", directory, e))?;
             }
         }
-        Rootfs { layers: &container.layers, paths: &paths, userns }.mount(&root)?;
+        Rootfs { layers: &container.layers, paths: &paths, userns, volatile: self.task.volatile }.mount(&root)?;
         let directory = sys::open_directory(&root)?;
         let user = user::lookup(directory.as_fd(), &container.user, &container.rights.groups)?;
         if container.lifecycle.non_root && user.uid == 0 {

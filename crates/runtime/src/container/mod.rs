@@ -3,6 +3,7 @@
 pub mod cdi;
 pub mod create;
 pub mod devices;
+mod early_mounts;
 pub mod init;
 pub mod launch;
 pub mod oci_spec;

@@ -1,9 +1,9 @@
-//! A thread that detects pod exits by polling the connections to all shims for a hang-up.
+//! A thread that detects pod exits as hang-ups of the connections to their shims.
 
 use crate::{Error, Result, sys};
 use base::sync::IgnorePoison as _;
 use model::InstanceId;
-use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags, EpollTimeout};
 use std::{
     collections::HashMap,
     os::fd::{AsFd as _, OwnedFd},
@@ -13,72 +13,65 @@ use std::{
 /// Called on the watcher's thread with the pod whose shim is gone.
 pub type OnEnd = Box<dyn Fn(InstanceId) + Send>;
 
-/// The connection to each pod's shim. The `Arc` keeps a descriptor open while a poll is using it.
-type Watched = HashMap<InstanceId, Arc<OwnedFd>>;
+/// The connection to each pod's shim. Each is registered with its pod's id as the event's data.
+struct Watched {
+    epoll: Epoll,
+    connections: Mutex<HashMap<InstanceId, OwnedFd>>,
+}
 
 /// Watches connections to shims. Dropping it stops its thread.
 pub struct Watcher {
-    watched: Arc<Mutex<Watched>>,
-    wake: OwnedFd,
+    watched: Arc<Watched>,
+    /// The end of a pipe whose hang-up stops the thread.
+    _stop: OwnedFd,
 }
 
 impl Watcher {
     /// Starts the watcher's thread, which calls `on_end` for each pod whose shim has exited.
     pub fn start(name: &str, on_end: OnEnd) -> Result<Self> {
-        let (woken, wake) = sys::pipe()?;
-        let watched = Arc::new(Mutex::new(HashMap::new()));
+        let (stopped, stop) = sys::pipe()?;
+        let failed = |e: nix::Error| Error::call("watch the shims", e);
+        let epoll = Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC).map_err(failed)?;
+        epoll.add(&stopped, EpollEvent::new(EpollFlags::EPOLLIN, 0)).map_err(failed)?;
+        let watched = Arc::new(Watched { epoll, connections: Mutex::default() });
         let shared = Arc::clone(&watched);
         std::thread::Builder::new()
             .name(format!("{name}-watch"))
-            .spawn(move || watch(&woken, &shared, &on_end))
+            .spawn(move || watch(&stopped, &shared, &on_end))
             .map_err(|e| Error::call("start the watching thread", e))?;
-        Ok(Self { watched, wake })
+        Ok(Self { watched, _stop: stop })
     }
 
     /// Watches a connection to the pod's shim, replacing any earlier connection for that pod.
     pub fn add(&self, id: InstanceId, connection: OwnedFd) {
-        let mut watched = self.watched.lock().ignore_poison();
-        watched.insert(id, Arc::new(connection));
-        drop(watched);
-        let _ = nix::unistd::write(&self.wake, b"w");
+        let mut connections = self.watched.connections.lock().ignore_poison();
+        // Each connection gives one event, because a copy in a forked child would keep a closed one registered.
+        match self.watched.epoll.add(&connection, EpollEvent::new(EpollFlags::EPOLLIN | EpollFlags::EPOLLONESHOT, id.0)) {
+            Ok(()) => drop(connections.insert(id, connection)),
+            Err(error) => tracing::error!(%id, %error, "cannot watch a shim until the next observation of its pod"),
+        }
     }
 
     pub fn has(&self, id: InstanceId) -> bool {
-        self.watched.lock().ignore_poison().contains_key(&id)
+        self.watched.connections.lock().ignore_poison().contains_key(&id)
     }
 }
 
-/// Polls until the watcher is dropped. The connections are cloned for each poll, so that the lock is not held while it blocks.
-fn watch(woken: &OwnedFd, watched: &Mutex<Watched>, on_end: &OnEnd) {
-    loop {
-        let polled: Vec<(InstanceId, Arc<OwnedFd>)> = {
-            let watched = watched.lock().ignore_poison();
-            watched.iter().map(|(id, fd)| (*id, Arc::clone(fd))).collect()
-        };
-        let mut all = vec![PollFd::new(woken.as_fd(), PollFlags::POLLIN)];
-        all.extend(polled.iter().map(|(_, fd)| PollFd::new(fd.as_fd(), PollFlags::POLLIN)));
-        match poll(&mut all, PollTimeout::NONE) {
-            Ok(_) | Err(nix::Error::EINTR) => {}
-            Err(error) => {
-                tracing::error!(%error, "the watching thread cannot poll");
-                return;
-            }
+/// Waits for hang-ups until the watcher is dropped.
+fn watch(stopped: &OwnedFd, watched: &Watched, on_end: &OnEnd) {
+    let mut events = [EpollEvent::empty()];
+    while !sys::wait_readable(stopped.as_fd(), 0).unwrap_or(false) {
+        match watched.epoll.wait(&mut events, EpollTimeout::NONE) {
+            Ok(_) => {}
+            Err(nix::Error::EINTR) => continue,
+            Err(error) => return tracing::error!(%error, "the watching thread cannot poll"),
         }
-        let ready = |p: &PollFd<'_>| p.any().unwrap_or(true);
-        let ended: Vec<bool> = all[1..].iter().map(ready).collect();
-        if ready(&all[0]) && !matches!(sys::read_some(woken, &mut [0; 64]), Ok(1..)) {
-            return;
-        }
-        drop(all);
-        for ((id, connection), _) in polled.into_iter().zip(ended).filter(|(_, ended)| *ended) {
-            let mut now = watched.lock().ignore_poison();
-            // The pod may have got a new shim meanwhile. A hang-up of the old connection must then be ignored.
-            let same = now.get(&id).is_some_and(|current| Arc::ptr_eq(current, &connection));
-            if same {
-                now.remove(&id);
-                drop(now);
-                on_end(id);
-            }
+        let (id, mut connections) = (InstanceId(events[0].data()), watched.connections.lock().ignore_poison());
+        // The pod may have got a new shim meanwhile. A hang-up of the old connection must then be ignored.
+        if connections.get(&id).is_some_and(|current| sys::wait_readable(current.as_fd(), 0).unwrap_or(true)) {
+            connections.remove(&id);
+            drop(connections);
+            on_end(id);
         }
     }
 }

@@ -102,7 +102,7 @@ fn mount_stopped_root(container: &ContainerRun, paths: &PodPaths) -> Result<()> 
             let space = container.user_namespace.then(idmap::create_namespace).transpose()?;
             let paths = paths.container(&container.name);
             let userns = space.as_ref().map(OwnedFd::as_fd);
-            Rootfs { layers: &container.layers, paths: &paths, userns }.mount(&paths.view())
+            Rootfs { layers: &container.layers, paths: &paths, userns, volatile: false }.mount(&paths.view())
         });
         mounted.join().unwrap_or_else(|_| Err(Error::text("the mounting thread panicked")))
     })

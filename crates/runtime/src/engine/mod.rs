@@ -101,20 +101,19 @@ impl Engine {
     pub fn observe(&self) -> Result<Vec<PodStatus>> {
         let directory = &self.inner.options.state_dir;
         let ids = paths::ids_in(directory).map_err(|e| Error::io("list", directory, e))?;
-        let mut all = Vec::new();
-        for id in ids {
-            let file = self.inner.paths(id).pod_file();
-            match read_json::<PodRun>(&file) {
-                Ok(Some(pod)) if kind_of(&pod) == self.inner.kind => all.push(self.status(id)),
-                Ok(_) => {}
-                // A power cut leaves a new file empty. That is no error of the pod, whose run was only interrupted.
-                Err(_) if fs::metadata(&file).is_ok_and(|file| file.len() == 0) => all.push(stopped(id, None)),
-                // The pod's saved configuration is unreadable. Report the pod as stopped, so that the agent removes or restarts
-                // it.
-                Err(error) => all.push(stopped(id, Some(error.to_string()))),
-            }
+        Ok(ids.into_iter().filter_map(|id| self.observe_pod(id)).collect())
+    }
+
+    /// Like [`Self::observe`], for one pod.
+    pub fn observe_pod(&self, id: InstanceId) -> Option<PodStatus> {
+        let file = self.inner.paths(id).pod_file();
+        match read_json::<PodRun>(&file) {
+            Ok(pod) => pod.filter(|pod| kind_of(pod) == self.inner.kind).map(|_| self.status(id)),
+            // A power cut leaves a new file empty. That is no error of the pod, whose run was only interrupted.
+            Err(_) if fs::metadata(&file).is_ok_and(|file| file.len() == 0) => Some(stopped(id, None)),
+            // The pod's saved configuration is unreadable. Report the pod as stopped, so that the agent removes or restarts it.
+            Err(error) => Some(stopped(id, Some(error.to_string()))),
         }
-        Ok(all)
     }
 
     /// Returns a pod's status from its shim, or from its exit record if there is no shim.
@@ -152,7 +151,8 @@ impl Engine {
             }
             _ => {}
         }
-        let task = ShimTask { pod: pod.clone(), paths: paths.clone(), cgroup_parent: self.inner.options.cgroup_parent.clone() };
+        let (cgroup_parent, volatile) = (self.inner.options.cgroup_parent.clone(), self.inner.options.volatile);
+        let task = ShimTask { pod: pod.clone(), paths: paths.clone(), cgroup_parent, volatile };
         write_json(&paths.task_file(), &task)?;
         let running = self.inner.start_shim(&paths.run)?;
         // A pod that has already exited is reported from its exit record.
@@ -370,6 +370,7 @@ impl EngineState {
     /// Starts a shim for the run directory `run`, and waits until the shim reports whether the pod started.
     fn start_shim(&self, run: &Path) -> Result<Running> {
         let mut shim = self.program.spawn(|shim| {
+            self.layout.pass_to(shim);
             shim.arg(run).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
         })?;
         let out: Option<OwnedFd> = shim.child.stdout.take().map(Into::into);

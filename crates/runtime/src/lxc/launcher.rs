@@ -79,7 +79,7 @@ fn prepare_command(setup: &ContainerSetup<'_>, streams: &Streams, program: &Seal
     let space = container.user_namespace.then(idmap::create_namespace).transpose()?;
     let shifted = space.as_ref().map(OwnedFd::as_fd);
     let root = paths.root();
-    Rootfs { layers: &container.layers, paths: &paths, userns: shifted }.mount_with_devices(&root)?;
+    Rootfs { layers: &container.layers, paths: &paths, userns: shifted, volatile: false }.mount_with_devices(&root)?;
     init::check_program(&root, &container.argv, &container.env, &container.mounts)?;
     let directory = sys::open_directory(&root)?;
     let user = user::lookup(directory.as_fd(), &container.user, &[])?;

@@ -80,6 +80,10 @@ impl Runtime for Lxc {
 }
 
 impl Adjust for Lxc {
+    fn observe_pod(&self, id: InstanceId) -> driver::Result<Option<PodStatus>> {
+        Ok(self.engine.observe_pod(id))
+    }
+
     fn prepare(&self, pod: &PodRun) -> driver::Result<PodStatus> {
         Ok(self.engine.prepare(pod)?)
     }

@@ -32,6 +32,8 @@ pub struct Rootfs<'a> {
     pub paths: &'a ContainerPaths,
     /// The user namespace with which the layers are ID-mapped, if any.
     pub userns: Option<BorrowedFd<'a>>,
+    /// See [`crate::Options::volatile`].
+    pub volatile: bool,
 }
 
 impl Rootfs<'_> {
@@ -85,7 +87,8 @@ impl Rootfs<'_> {
         let (upper, work) = (self.paths.upper(), self.paths.work());
         // Override the kernel's defaults: the writable layer must be self-contained, because it can become an image layer.
         let whole = "redirect_dir=off,metacopy=off";
-        let options = format!("lowerdir={lower},upperdir={},workdir={},{whole}", upper.display(), work.display());
+        let volatile = if self.volatile { ",volatile" } else { "" };
+        let options = format!("lowerdir={lower},upperdir={},workdir={},{whole}{volatile}", upper.display(), work.display());
         let mounted = nix::mount::mount(Some("overlay"), target, Some("overlay"), flags, Some(options.as_str()));
         let back = nix::unistd::chdir("/");
         mounted.map_err(|e| Error::io("mount the root on", target, e))?;
@@ -212,6 +215,13 @@ pub fn unmount_netns_dir(netns: &Path) {
     if let Some(directory) = netns.parent() {
         let _ = nix::mount::umount2(directory, nix::mount::MntFlags::MNT_DETACH);
     }
+}
+
+/// Mounts a tmpfs for the files that only the creation of a container needs. They disappear with our mount namespace.
+pub fn mount_scratch(directory: &Path) -> Result<()> {
+    create_private_dir(directory)?;
+    nix::mount::mount(Some("tmpfs"), directory, Some("tmpfs"), MsFlags::MS_NOSUID | MsFlags::MS_NODEV, Some("mode=700"))
+        .map_err(|e| Error::io("mount on", directory, e))
 }
 
 /// Mount points at or below `directory`, deepest first.

@@ -64,15 +64,15 @@ fn run(directory: &Path) -> u8 {
     if let Err(error) = protected_binary::set_own_mount_noexec() {
         return report_failure(&error.into());
     }
-    let task = match read_json::<ShimTask>(&directory.join("shim.json")) {
-        Ok(Some(order)) => order,
-        Ok(None) => return report_failure(&StartFailure::setup(format!("{} holds no task for a shim", directory.display()))),
-        Err(error) => return report_failure(&error.into()),
-    };
+    // The fork comes early, because the child must map again every page of code that both processes use.
     // SAFETY: the process has only one thread, so forking is safe.
     match unsafe { libc::fork() } {
         -1 => report_failure(&Error::errno("fork").into()),
-        0 => u8::from(run_pod(&task).is_err()),
+        0 => match read_json::<ShimTask>(&directory.join("shim.json")) {
+            Ok(Some(task)) => u8::from(run_pod(&task).is_err()),
+            Ok(None) => report_failure(&StartFailure::setup(format!("{} holds no task for a shim", directory.display()))),
+            Err(error) => report_failure(&error.into()),
+        },
         _ => 0,
     }
 }

@@ -255,7 +255,7 @@ fn start_container(setup: &ContainerSetup<'_>, listener: BorrowedFd<'_>) -> Resu
     if container.kind == ContainerKind::System {
         // Apply the I/O limits here. LXC creates the cgroups, but would give no reason if a limit failed because of a missing
         // disk.
-        let layout = CgroupLayout::detect()?;
+        let layout = CgroupLayout::cached()?;
         block_io::apply(&layout, &setup.cgroup(), &container.limits.disks)?;
         setup.apply_pod_share(&layout)?;
     }

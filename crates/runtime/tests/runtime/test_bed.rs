@@ -46,6 +46,7 @@ impl TestBed {
             run_dir: dir.path().join("run"),
             state_dir: dir.path().join("state"),
             log_dir: dir.path().join("log"),
+            volatile: false,
             cgroup_parent: format!("roost-test-{tag}"),
             shim: vec![std::env::current_exe().unwrap().into(), "shim".into()],
         };

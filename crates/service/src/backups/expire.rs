@@ -4,26 +4,46 @@
 use super::{BackupContext, Completion, session::Session};
 use api::{
     Error, Result,
-    backup::{ResticSnapshot, VolumeStats, session::Task},
+    backup::{Hold, ResticSnapshot, Series, VolumeStats, session::Task},
 };
+use base::sync::IgnorePoison as _;
 use cluster::{Transaction, clock};
 use plan::backup::{
     omitted,
     retention::{Expiry, Retention},
 };
+use std::sync::Mutex;
 
 /// The maximum number of held (non-expiring) restore points listed in a backup's status, whose size is limited. Older ones are
 /// still held.
 const HOLDS_MAX: usize = 200;
 
+/// The snapshots that the latest run listed when it had saved its data, and the id of its operation.
+#[derive(Default)]
+pub struct LastListing(Mutex<Option<(String, Vec<ResticSnapshot>)>>);
+
+impl LastListing {
+    pub fn set(&self, job: &BackupContext, listed: Vec<ResticSnapshot>) {
+        *self.0.lock().ignore_poison() = job.operation.as_ref().map(|operation| (operation.id().to_owned(), listed));
+    }
+
+    /// Returns the list if it is from this operation, and has all that retention needs.
+    fn take(&self, job: &BackupContext) -> Option<Vec<ResticSnapshot>> {
+        let (operation, series) = (job.operation.as_ref()?.id(), job.series());
+        let (_, listed) = self.0.lock().ignore_poison().take_if(|(id, _)| id == operation)?;
+        (!listed.iter().any(|saved| lacks_volume_tags(saved, &series))).then_some(listed)
+    }
+}
+
 pub async fn run(job: &BackupContext) -> Result<Completion> {
+    // The run's own list can show that nothing expires. Snapshots are removed only on the evidence of a new list.
+    let expected = job.backups.last_listing.take(job).map(|listed| apply_retention(job, &listed)).transpose()?;
+    if let Some(Expiry { held, .. }) = expected.filter(|expiry| expiry.expired.is_empty()) {
+        return Ok(Completion { summary: String::new(), warnings: record_holds(job, held).await? });
+    }
     let mut session = Session::open(job, &job.reader_server()).await?;
-    let (saved, series, spec) = (list_with_volume_tags(&mut session).await?, job.series(), job.reload()?.spec);
-    let retention = Retention { series: &series, spec: &spec, status: &job.status(), now: clock::now() };
-    let Expiry { expired, mut held } = retention.apply(&saved);
-    held.drain(..held.len().saturating_sub(HOLDS_MAX));
-    job.update_status(|status| status.held.clone_from(&held)).await?;
-    let warnings = omitted::truncate(held.iter().rev().map(|hold| hold.warning(&job.name)).collect());
+    let Expiry { expired, held } = apply_retention(job, &list_with_volume_tags(&mut session).await?)?;
+    let warnings = record_holds(job, held).await?;
     if expired.is_empty() {
         return Ok(Completion { summary: String::new(), warnings });
     }
@@ -32,12 +52,27 @@ pub async fn run(job: &BackupContext) -> Result<Completion> {
     Ok(Completion { summary: "removed expired restore points".to_owned(), warnings })
 }
 
+fn apply_retention(job: &BackupContext, saved: &[ResticSnapshot]) -> Result<Expiry> {
+    Ok(Retention { series: &job.series(), spec: &job.reload()?.spec, status: &job.status(), now: clock::now() }.apply(saved))
+}
+
+/// Stores the newest holds in the backup's status, and returns their warnings.
+async fn record_holds(job: &BackupContext, mut held: Vec<Hold>) -> Result<Vec<String>> {
+    held.drain(..held.len().saturating_sub(HOLDS_MAX));
+    job.update_status(|status| status.held.clone_from(&held)).await?;
+    Ok(omitted::truncate(held.iter().rev().map(|hold| hold.warning(&job.name)).collect()))
+}
+
+fn lacks_volume_tags(saved: &ResticSnapshot, series: &Series) -> bool {
+    saved.run().is_some_and(|(_, own)| own == *series) && VolumeStats::from_snapshot(saved).is_none()
+}
+
 /// Lists the repository's restic snapshots. Those of earlier releases have no tags that name their volumes, so these tags are
 /// filled in from each snapshot's index.
 async fn list_with_volume_tags(session: &mut Session) -> Result<Vec<ResticSnapshot>> {
     let (mut all, series) = (session.list().await?, session.job.series());
     for saved in &mut all {
-        if saved.run().is_some_and(|(_, own)| own == series) && VolumeStats::from_snapshot(saved).is_none() {
+        if lacks_volume_tags(saved, &series) {
             let volumes: Vec<VolumeStats> = session.quick_task(Task::Stats(saved.id.clone())).await?;
             saved.tags.extend(VolumeStats::tags(&volumes));
         }

@@ -55,6 +55,7 @@ pub struct Backups {
     /// The cluster's CA, which a cluster backup contains.
     authority: Arc<ClusterAuthority>,
     repositories: Arc<Repositories>,
+    last_listing: Arc<expire::LastListing>,
 }
 
 impl Backups {
@@ -65,6 +66,7 @@ impl Backups {
             operations: operations.clone(),
             authority: Arc::clone(authority),
             repositories: Arc::default(),
+            last_listing: Arc::default(),
         }
     }
 

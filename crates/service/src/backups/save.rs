@@ -46,7 +46,9 @@ pub async fn run(job: &BackupContext, has_written: &mut bool) -> Result<Completi
     let contents = Contents { images, has_state: state.is_some(), omitted: warnings.clone(), ..own.contents };
     let id: String = session.task(Task::Save { host: lead.to_string(), tags, contents, state }).await?;
     *has_written = true;
-    let point = Point::choose(&Point::from_snapshots(&session.list().await?), Some(&id))?;
+    let listed = session.list().await?;
+    let point = Point::choose(&Point::from_snapshots(&listed), Some(&id))?;
+    job.backups.last_listing.set(job, listed);
     session.close().await;
     if !point.complete || !missing.is_empty() {
         return Err(incomplete_error(&id, missing));

@@ -57,7 +57,7 @@ fn resolve_running<'a>(state: &'a api::ClusterState, target: &'a Target) -> Resu
             && state.liveness(&one.server) != Liveness::Lost
             && state.report_of(one).is_some_and(|report| report.phase == api::report::Phase::Running)
     };
-    Ok((owner, plan.map_or(preferred, |plan| running_in_slot(preferred, &plan.placements, &runs))))
+    Ok((owner, plan.map_or(preferred, |plan| running_in_slot(preferred, plan.placements.in_slot(preferred.slot), &runs))))
 }
 
 fn running_in_slot<'a>(preferred: &'a Placement, all: &'a [Placement], runs: &dyn Fn(&Placement) -> bool) -> &'a Placement {

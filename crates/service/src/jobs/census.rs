@@ -2,13 +2,13 @@
 
 use api::{
     ClusterState, Name,
-    collections::{CollectMap as _, Order as _},
+    collections::CollectMap as _,
     plan::{JobPlan, Placement, Waiting, Wanted},
     report::{Health, InstanceReport, Phase},
     spec::JobSpec,
     view::{InstanceState, JobDiagnosis, JobTotals},
 };
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 
 /// The most instances and waiting slots that a brief view lists completely.
 const MAX_COMPLETE: usize = 64;
@@ -36,7 +36,7 @@ struct Condition {
     reported: Option<(Phase, Health, bool)>,
 }
 
-/// The result of one pass over a job's plan.
+/// The counts of a job's instances, and those that are listed.
 #[derive(Default)]
 pub(crate) struct Census<'a> {
     /// The number of ready instances that should run.
@@ -54,24 +54,26 @@ pub(crate) struct Census<'a> {
 
 impl<'a> Census<'a> {
     pub fn take(state: &'a ClusterState, spec: &JobSpec, listed: Listed) -> (Self, JobDiagnosis) {
-        let (mut census, mut servers, mut examples) = (Self::default(), HashMap::new(), Vec::new());
+        let (mut census, mut examples) = (Self::default(), Vec::new());
         let plan = state.job_plans.get(&spec.name).map(AsRef::as_ref);
         let revision = plan::effective_revision(spec, plan);
-        let diagnosis = plan::diagnosis::of_job_visiting(state, spec, cluster::clock::now(), &mut |one, found| {
+        let diagnosis = plan::diagnosis::of_job_sampling(state, spec, cluster::clock::now(), &mut |one, found, count| {
             let is_lost = found.reported == InstanceState::Unknown;
-            *servers.entry(&one.server).or_insert(0) += usize::from(one.wanted == Wanted::Run);
             if one.wanted == Wanted::Run && !is_lost && found.report.is_some_and(InstanceReport::is_ready) {
-                census.running += 1;
-                census.healthy += u32::from(one.revision == revision);
+                census.running += count;
+                census.healthy += count * u32::from(one.revision == revision);
             }
             census.recovering |= found.is_recovering;
             let reported = found.report.map(|report| (report.phase, report.health, report.exit_code == Some(0)));
-            keep_first(&mut examples, Condition { wanted: one.wanted, revision: one.revision, is_lost, reported }, one);
+            let condition = Condition { wanted: one.wanted, revision: one.revision, is_lost, reported };
+            if examples.iter().all(|(known, _)| *known != condition) {
+                examples.push((condition, one));
+            }
         });
         let Some(plan) = plan else { return (census, diagnosis) };
         census.select(plan, listed, examples);
         if census.placements.len() < plan.placements.len() || census.waiting.len() < plan.waiting.len() {
-            census.totals = Some(totals(plan, servers.into_iter().collect()));
+            census.totals = Some(totals(plan, &state.servers_of_job(&spec.name)));
         }
         (census, diagnosis)
     }
@@ -88,33 +90,22 @@ impl<'a> Census<'a> {
                     plan.waiting.iter().filter(|one| seen.insert((one.after.is_some(), one.paused))).cloned().collect();
             }
             Listed::Slots(first, last) => {
-                self.placements = plan.placements.iter().filter(|one| (first..=last).contains(&one.slot)).collect();
+                self.placements = plan.placements.in_slots(first..=last).collect();
                 self.waiting = plan.waiting.iter().filter(|one| (first..=last).contains(&one.slot)).cloned().collect();
             }
         }
-        self.placements.order_by_key(|one| (one.slot, one.id));
     }
 }
 
-fn keep_first<'a>(examples: &mut Vec<(Condition, &'a Placement)>, condition: Condition, one: &'a Placement) {
-    match examples.iter_mut().find(|(known, _)| *known == condition) {
-        Some((_, first)) if (one.slot, one.id) < (first.slot, first.id) => *first = one,
-        Some(_) => {}
-        None => examples.push((condition, one)),
-    }
-}
-
-fn totals(plan: &JobPlan, mut servers: Vec<(&Name, usize)>) -> JobTotals {
-    servers.retain(|(_, count)| *count > 0);
-    servers.sort_unstable();
-    let slots = plan.placements.iter().map(|one| one.slot).chain(plan.waiting.iter().map(|one| one.slot));
+fn totals(plan: &JobPlan, servers: &imbl::OrdMap<Name, usize>) -> JobTotals {
+    let slots = plan.placements.last().into_iter().map(|one| one.slot).chain(plan.waiting.iter().map(|one| one.slot));
     JobTotals {
         instances: plan.placements.len(),
         waiting: plan.waiting.len(),
         unplaced: plan.waiting.iter().filter(|one| one.is_unplaced()).count(),
         last_slot: slots.max().unwrap_or(0),
         servers: servers.len(),
-        first_servers: servers.into_iter().take(JobTotals::MAX_SERVERS).map(|(name, count)| (name.clone(), count)).collect_map(),
+        first_servers: servers.iter().take(JobTotals::MAX_SERVERS).map(|(name, count)| (name.clone(), *count)).collect_map(),
     }
 }
 
@@ -130,7 +121,7 @@ mod tests {
         let spec = Arc::make_mut(state.jobs.get_mut("web").unwrap());
         (spec.count, spec.revision, spec.stopped) = (200, 1, troubles & 64 != 0);
         let plan = Arc::make_mut(state.job_plans.get_mut("web").unwrap());
-        let model = std::mem::take(plan).placements.remove(0);
+        let model = std::mem::take(plan).placements[0].clone();
         let reports = &mut Arc::make_mut(state.reports.get_mut("s1").unwrap()).instances;
         for slot in 1..=200 {
             let (id, has) = (InstanceId(u64::from(1000 - slot)), |bit: u32| troubles & (1 << bit) != 0 && slot % 9 == bit);
@@ -162,6 +153,24 @@ mod tests {
             verdicts.insert(brief.outcome(JobChange::Count).map(|verdict| verdict.map_err(|error| error.message)));
         }
         assert_eq!(verdicts.len(), 5, "{verdicts:?}");
+    }
+
+    #[tokio::test]
+    async fn a_view_from_the_summary_equals_one_from_all_instances() {
+        let (sample, name) = (cluster::sample::cluster().await.state(), "web".parse().unwrap());
+        let mut last = sample.clone();
+        for troubles in (0..128).step_by(3) {
+            let mut scratch = large_job(sample.clone(), troubles);
+            if troubles % 2 == 1 {
+                scratch.liveness.remove("s2");
+            }
+            last = ClusterState { summaries: last.summaries, last_index: last.last_index, ..scratch.clone() };
+            assert!(last.sample_slots(&name).is_none() && scratch.sample_slots(&name).is_none());
+            last.refresh_index();
+            last.refresh_summaries();
+            assert!(last.sample_slots(&name).unwrap().len() < 40);
+            assert_eq!(view::brief_job(&last, &name), view::brief_job(&scratch, &name));
+        }
     }
 
     #[tokio::test]

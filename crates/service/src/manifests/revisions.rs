@@ -1,7 +1,7 @@
 //! Keeps the history of a workload's pod templates.
 
 use super::stored::{ManifestId, set};
-use api::{ClusterState, Timestamp, plan::Owner, resource::manifest::ManifestRevision, spec::JobSpec};
+use api::{ClusterState, Timestamp, resource::manifest::ManifestRevision, spec::JobSpec};
 use kubemap::names::{HASH_LABEL, template_hash};
 use kubeobject::Kind;
 use serde_json::{Value, json};
@@ -40,7 +40,7 @@ pub(super) fn advance(state: &ClusterState, id: &ManifestId, document: &mut Valu
 
 /// Returns the hashes of the template in force, and of those that a job's instances and runs have.
 fn hashes_in_use(state: &ClusterState, job: &JobSpec) -> BTreeSet<String> {
-    let mut numbers: BTreeSet<u32> = state.placements_of(Owner::Job(&job.name)).iter().map(|one| one.revision).collect();
+    let mut numbers: BTreeSet<u32> = state.placed_revisions(&job.name);
     numbers.insert(plan::effective_revision(job, state.job_plans.get(&job.name).map(AsRef::as_ref)));
     let runs = plan::workload::runs::of_job(state, &job.name).into_iter().map(|run| &run.template);
     let templates = numbers.into_iter().filter_map(|number| plan::template_of(job, number)).chain(runs);

@@ -113,6 +113,8 @@ fn manager(page: &mut Page, metrics: &Metrics, state: &ClusterState) {
         "Reloads of the store after the manager missed changes",
         metrics.cluster.reloads() as f64,
     );
+    let following = state.reports.values().filter(|report| metrics.cluster.leader().has_issued(report.generation)).count();
+    own.gauge("roost_servers_following", "Servers that have acknowledged an assignment of this manager", following as f64);
     own.gauge("roost_store_revision", "Revision of the cluster's store", state.revision as f64);
     own.gauge("roost_keyring_locked", "1 when the manager lacks the key of secrets", keyring::is_locked(&metrics.cluster));
     own.gauge("roost_keyring_rotating", "1 while the key of secrets is rotated", ring.is_rotating());

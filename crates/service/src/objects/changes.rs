@@ -86,7 +86,7 @@ impl Watcher {
             let changes: Vec<_> =
                 commit.changes.iter().filter(|change| self.filter.accepts(&cached, &change.metadata)).cloned().collect();
             if !changes.is_empty() {
-                return Some(ChangeSet { revision: commit.revision, actor: commit.actor.clone(), changes });
+                return Some(cluster::feed::change_set(commit.revision, commit.actor.clone(), changes));
             }
         }
         None

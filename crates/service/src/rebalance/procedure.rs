@@ -188,5 +188,5 @@ impl Rebalance {
 }
 
 fn has_one_instance(state: &ClusterState, asked: &InstanceMove) -> bool {
-    state.job_plans.get(&asked.job).is_none_or(|plan| plan.placements.iter().filter(|one| one.slot == asked.slot).count() <= 1)
+    state.job_plans.get(&asked.job).is_none_or(|plan| plan.placements.in_slot(asked.slot).len() <= 1)
 }

@@ -37,7 +37,7 @@ const IDLE_PERIOD: Duration = Duration::from_secs(1);
 const PROBE_TIMEOUT: Duration = Duration::from_millis(700);
 /// A probe that takes longer than this was delayed by the manager itself, which may have missed the response.
 const PROBE_OVERDUE: Duration = Duration::from_secs(1);
-/// The maximum number of probes that are open, or that start within one [`PROBE_INTERVAL`]. Each needs a file descriptor.
+/// The maximum number of probes that are open, or that start within one [`PROBE_INTERVAL`]. Each needs two file descriptors.
 const PROBES_MAX: usize = 512;
 /// A longer gap between two batches of heartbeats means that the manager was not running. Even empty batches come twice as often.
 const LISTENING_GAP_MAX: Span = Span::millis(700);
@@ -80,6 +80,8 @@ enum Misses {
 struct Listening {
     since: Timestamp,
     until: Timestamp,
+    /// When a server last made its first contact.
+    last_arrival: Timestamp,
 }
 
 impl Heartbeats {
@@ -100,6 +102,9 @@ impl Heartbeats {
             signs.misses = Misses::None;
             signs.beat.replace(now)
         });
+        if before.is_none() {
+            self.listening.lock().ignore_poison().last_arrival = now;
+        }
         if before.is_none_or(|before| now.since(before) >= PROBE_AFTER) {
             self.server_returned.wake();
         }
@@ -217,6 +222,9 @@ impl Monitor {
     fn evaluate(&self, state: &ClusterState, server: &ServerSpec, watch: &Watch) -> Duration {
         let (name, now) = (&server.name, now());
         let (signs, current) = (self.heartbeats.with_contact(name, |signs| *signs), state.liveness(name));
+        if let Some(due) = signs.beat.map(|beat| beat.after(PROBE_AFTER)).filter(|due| now < *due && current == Liveness::Alive) {
+            return due.since(now).duration();
+        }
         // The manager's own machine is up, even when it is too busy to answer a probe in time.
         let last_answer = if name == self.cluster.server() { Some(now) } else { signs.answer };
         // A server that was silent before a takeover has no more time than after any missed heartbeat.
@@ -226,10 +234,15 @@ impl Monitor {
         if !signs.probing && liveness::is_probe_due(input) {
             self.probe(server, Arc::clone(&watch.probes));
         }
-        let (listening_for, probe_missed) = (self.heartbeats.listening_for(now), signs.misses == Misses::Certain);
+        let (listening_for, servers) = (self.heartbeats.listening_for(now), state.servers.len());
+        // A probe by callback needs a session, for which the agent may still be queued.
+        let is_queued =
+            signs.beat.is_none() && server.probe_address().is_none() && now.since(started) <= liveness::report_grace(servers);
+        let probe_missed = signs.misses == Misses::Certain && !is_queued;
+        let is_admitting =
+            now.since(self.heartbeats.listening.lock().ignore_poison().last_arrival) <= liveness::arrival_gap(servers);
         let is_cut_off = watch.cut_off.is_some_and(|at| now.since(at) <= START_GRACE);
-        let mut decided =
-            liveness::decide_as(Observer { listening_for, probe_missed, servers: state.servers.len(), is_cut_off }, input);
+        let mut decided = liveness::decide_as(Observer { listening_for, probe_missed, servers, is_cut_off, is_admitting }, input);
         let mut doubt = if is_cut_off { "as are most others" } else { "its machine answers" };
         if let Some(beat) = signs.beat.filter(|beat| current != Liveness::Lost && now.since(*beat) >= PROBE_AFTER) {
             watch.followers.wanted.wake();
@@ -275,12 +288,15 @@ impl Monitor {
         });
         self.scope.job(async move {
             let _permit = probes.acquire().await;
+            // A server that was heard in the meantime must not hold up the probes of those that are still silent.
+            if own.heartbeats.with_contact(&name, |signs| signs.beat > signs.probe && std::mem::take(&mut signs.probing)) {
+                return;
+            }
             let began = base::env::timer();
-            let asked = async {
-                let Some(address) = address else { return own.agents.calls.is_machine_up(&name).await };
-                wire::transport::probe(address).await
+            let answered = match address {
+                Some(address) => wire::transport::probe(address, PROBE_TIMEOUT).await,
+                None => tokio::time::timeout(PROBE_TIMEOUT, own.agents.calls.is_machine_up(&name)).await.unwrap_or(false),
             };
-            let answered = tokio::time::timeout(PROBE_TIMEOUT, asked).await.unwrap_or(false);
             own.heartbeats.record_probe(&name, answered, began.elapsed());
             tokio::time::sleep_until(began + PROBE_INTERVAL.duration()).await;
         });

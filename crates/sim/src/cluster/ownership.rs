@@ -75,7 +75,7 @@ impl Claims {
 
 fn read_placements(store: &DurableStore, key: &str) -> Option<Vec<Placement>> {
     if key.starts_with(JOB_PLAN_PIECES) {
-        return Some(store.get::<PlanPiece>(key).unwrap_or_default().0.placements);
+        return Some(store.get::<PlanPiece>(key).unwrap_or_default().0.placements.to_vec());
     }
     key.starts_with(CONTAINER_PLANS).then(|| Vec::from_iter(store.get::<ContainerPlan>(key).and_then(|plan| plan.placement)))
 }

@@ -14,7 +14,7 @@ mod trace;
 
 pub use machine::Machine;
 pub use process::Process;
-pub use trace::{Trace, fail, has_failed, note};
+pub use trace::{Trace, count_lines, fail, has_failed, note};
 
 use crate::random::Random;
 use std::{

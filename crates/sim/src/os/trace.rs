@@ -56,6 +56,11 @@ pub fn fail(why: impl Display) {
     TRACE.with_borrow_mut(|trace| trace.failures.extend(trace.lines.last().cloned()));
 }
 
+/// Counts the lines so far that contain `text`.
+pub fn count_lines(text: &str) -> usize {
+    TRACE.with_borrow(|trace| trace.lines.iter().filter(|line| line.contains(text)).count())
+}
+
 /// Whether an invariant has been broken in this run.
 pub fn has_failed() -> bool {
     TRACE.with_borrow(|trace| !trace.failures.is_empty())

@@ -6,17 +6,17 @@ use serde_json::{Value, json};
 use sim::{Cluster, IMAGE, KillPoint, scenario::convergence};
 use std::time::Duration;
 
-async fn add_job(cluster: &Cluster, name: &str, count: u32) -> api::Result<Value> {
+pub async fn add_job(cluster: &Cluster, name: &str, count: u32) -> api::Result<Value> {
     let template = json!({ "containers": [{ "name": "main", "image": { "name": IMAGE } }] });
     cluster.send(Method::POST, path::JOBS, json!({ "base": IMAGE, "name": name, "count": count, "template": template })).await
 }
 
-async fn converge(cluster: &Cluster) {
+pub async fn converge(cluster: &Cluster) {
     cluster.wait_until(async || convergence::check(cluster).await).await.unwrap();
 }
 
 /// Returns the process ids of the running pods of each server.
-fn pids(cluster: &Cluster) -> Vec<Vec<u32>> {
+pub fn pids(cluster: &Cluster) -> Vec<Vec<u32>> {
     let running =
         |server: &sim::cluster::Server| server.fakes.runtime.pods().values().filter_map(|(_, status)| status.pid).collect();
     cluster.servers.iter().map(running).collect()

@@ -12,5 +12,6 @@ mod kubernetes;
 mod managers;
 mod operating_system;
 mod operations;
+mod overload;
 mod projects;
 mod seeds;

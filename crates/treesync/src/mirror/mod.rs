@@ -8,16 +8,17 @@ use crate::{
     LocalCopy, Manifest,
     entry::unless_gone,
     index::{self, Encoder, Key, Records},
+    local::LABEL,
 };
 use std::{
     fs, io,
     path::{Path, PathBuf},
+    thread,
 };
 
 /// An update of a copy that is kept. It cannot be used again after an error, but a new one can continue its work.
 pub struct Mirror {
-    copy: LocalCopy,
-    to: PathBuf,
+    pub(crate) copy: LocalCopy,
     index: PathBuf,
     key: Key,
     /// When all content was last compared, in milliseconds since the Unix epoch.
@@ -35,7 +36,7 @@ impl Mirror {
         let mut copy = LocalCopy::with_records(from, to, records)?;
         // An entry with a record was flushed before that record was written, and the first round changes all other entries.
         copy.receiver.assume_flushed();
-        Ok(Self { copy, to: to.to_owned(), index: index.to_owned(), key, compared })
+        Ok(Self { copy, index: index.to_owned(), key, compared })
     }
 
     /// Copies everything that has changed. A missing source is an error.
@@ -46,12 +47,18 @@ impl Mirror {
     /// Flushes the copy to disk, writes its index and returns its manifest.
     pub fn finish(mut self) -> io::Result<Manifest> {
         let mut encoder = Encoder::new(self.compared);
-        let manifest = Manifest::with_index(&self.to, self.copy.top(), Some(&mut encoder))?;
-        self.copy.flush()?;
+        let LocalCopy { to, sender, receiver, .. } = &mut self.copy;
+        let manifest = thread::scope(|scope| {
+            let flush = thread::Builder::new().spawn_scoped(scope, || receiver.flush())?;
+            let manifest = Manifest::with_index(to, sender.known(LABEL), Some(&mut encoder));
+            flush.join().map_err(|_| io::Error::other("the flushing thread panicked"))?.and(manifest)
+        })?;
         if fs::write(&self.index, encoder.finish(&self.key)).is_err() {
             // The copy is usable without an index, for which the disk may have no room.
             unless_gone(fs::remove_file(&self.index))?;
         }
+        // Freeing the inventory of a large tree takes long, and the caller need not wait for it.
+        let _ = thread::Builder::new().spawn(move || drop(self));
         Ok(manifest)
     }
 }

@@ -3,30 +3,10 @@
 use super::*;
 use crate::{
     blocks::BLOCK,
-    tests::{assert_equal, mutate_tree},
+    tests::{assert_equal, identity, mutate_tree, overwrite, source, wait_for_tick},
 };
 use proptest::prelude::*;
-use std::{
-    fs::{File, Permissions},
-    os::unix::fs::{FileExt as _, MetadataExt as _, PermissionsExt as _},
-};
-
-fn source() -> tempfile::TempDir {
-    let top = tempfile::tempdir_in("/var/tmp").unwrap();
-    fs::create_dir(top.path().join("a")).unwrap();
-    top
-}
-
-fn identity(path: &Path) -> (i64, i64, u64) {
-    path.symlink_metadata().map(|stat| (stat.ctime(), stat.ctime_nsec(), stat.ino())).unwrap()
-}
-
-/// Waits until a change gets a later ctime than all changes so far.
-fn wait_for_tick(top: &Path) {
-    let touch = || fs::write(top.join("clock"), "1").map(|()| identity(&top.join("clock"))).unwrap();
-    let before = touch();
-    while touch() == before {}
-}
+use std::{fs::Permissions, os::unix::fs::PermissionsExt as _};
 
 fn open(top: &Path) -> Mirror {
     Mirror::open(&top.join("a"), &top.join("b"), &top.join("index")).unwrap()
@@ -39,13 +19,6 @@ fn update(top: &Path) -> Mirror {
     mirror.round().unwrap();
     wait_for_tick(top);
     mirror
-}
-
-/// Changes a file's first byte, and keeps its modification time.
-fn overwrite(path: &Path, byte: u8) -> io::Result<()> {
-    let file = File::options().write(true).open(path)?;
-    let modified = file.metadata()?.modified()?;
-    file.write_all_at(&[byte], 0).and_then(|()| file.set_modified(modified))
 }
 
 fn mutate(top: &Path, change @ (what, one, _, number): (u8, usize, usize, u64)) -> io::Result<()> {

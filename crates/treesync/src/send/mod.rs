@@ -1,5 +1,6 @@
 //! The sending side: walks trees that may be in use, and sends what differs from the receiver's inventory.
 
+mod scan;
 mod stamps;
 
 use crate::{
@@ -10,9 +11,10 @@ use crate::{
     inventory::{self, Content, Entries, Node, Stamp},
     sink::Sink,
 };
+use scan::Candidates;
 use std::{
     collections::HashMap,
-    fs::{self, DirEntry, Metadata},
+    fs::{self, Metadata},
     io::{self, Read, Write},
     os::unix::{ffi::OsStringExt as _, fs::MetadataExt as _},
     path::Path,
@@ -28,19 +30,23 @@ pub struct Sender {
     serial: u64,
     total: u64,
     as_of: Option<u64>,
+    is_source_received: bool,
+    /// Whether any round has met a file with several hard links.
+    has_links: bool,
 }
 
 impl Sender {
     /// Starts a session: estimates the size of the trees, and reads the list of the files that the receiver already has.
     pub fn new(trees: Trees, from: &mut dyn Read) -> io::Result<Self> {
-        let total = trees.values().filter_map(|path| estimate_size(&path.canonicalize().ok()?, 0).ok()).sum();
+        let total =
+            trees.values().filter_map(|path| estimate_size(&path.canonicalize().ok()?, &path.metadata().ok()?, 0).ok()).sum();
         let (known, serial) = inventory::read(from)?;
         Ok(Self { total, ..Self::with_inventory(trees, known, serial) })
     }
 
     /// Starts a session that reports no progress. `serial` is the highest serial number in `known`.
     pub(crate) const fn with_inventory(trees: Trees, known: Entries, serial: u64) -> Self {
-        Self { trees, known, serial, total: 0, as_of: None }
+        Self { trees, known, serial, total: 0, as_of: None, is_source_received: false, has_links: false }
     }
 
     /// Returns what the receiver has under a label.
@@ -54,6 +60,12 @@ impl Sender {
         self.as_of = Some(taken);
     }
 
+    /// Declares that only complete rounds of a [`crate::Receiver`] change the trees. A receiver sets the metadata of all
+    /// directories above each change, so nothing below an unchanged directory needs a scan.
+    pub const fn mark_source_as_received(&mut self) {
+        self.is_source_received = true;
+    }
+
     /// Sends one round of changes. `last` means that no round follows and that the caller has stopped all writers.
     pub fn round(&mut self, mut to: &mut dyn Write, last: bool) -> io::Result<()> {
         self.walk(&mut to, last)
@@ -63,13 +75,16 @@ impl Sender {
         let (serial, total) = (&mut self.serial, self.total);
         let mut walk =
             Walk { to, last, as_of: self.as_of, path: Vec::new(), entered: 0, links: HashMap::new(), serial, done: 0, total };
+        let skips_directories = self.is_source_received && !self.has_links;
         for (label, path) in &self.trees {
             // The root of a tree is chosen by the caller, and may be a symbolic link to another disk.
             let path = unless_gone(path.canonicalize())?.unwrap_or_else(|| path.clone());
-            // Do not link across trees, because the receiver may have each tree on a different file system.
-            walk.links.clear();
-            walk.visit(label.clone().into_bytes(), &path, &mut self.known)
-                .map_err(|error| error_with_path(&walk.path, &error))?;
+            walk.visit_tree(label, &path, &mut self.known, skips_directories)?;
+            self.has_links |= !walk.links.is_empty();
+            // The other links of a file may be in a directory that was skipped.
+            if skips_directories && !walk.links.is_empty() {
+                walk.visit_tree(label, &path, &mut self.known, false)?;
+            }
         }
         self.total = walk.done;
         to.signal(Signal::Progress { done: self.total, total: self.total })?;
@@ -82,30 +97,19 @@ fn data_size(stat: &Metadata) -> u64 {
     stat.len().min(stat.blocks() * 512)
 }
 
-/// Returns the names in `known` that the sorted listing of a source directory lacks.
-fn missing_names(known: &Entries, listed: &[(FileName, DirEntry)]) -> Vec<FileName> {
-    let mut names = listed.iter().map(|(name, _)| name).peekable();
-    let is_missing = |known: &&FileName| {
-        while names.next_if(|name| name < known).is_some() {}
-        names.next_if_eq(known).is_none()
-    };
-    known.keys().filter(is_missing).cloned().collect()
-}
-
-/// Returns the size of an entry that needs no visit, because it is unchanged and has neither entries nor other hard links.
-fn unchanged_size(node: &Node, stat: &Metadata) -> Option<u64> {
-    (!stat.is_dir() && stat.nlink() == 1 && node.stamp? == Stamp::from_metadata(stat)).then(|| data_size(stat))
-}
-
 /// Estimates the size of a tree in bytes, for reporting progress.
-fn estimate_size(path: &Path, depth: usize) -> io::Result<u64> {
-    let stat = fs::symlink_metadata(path)?;
+fn estimate_size(path: &Path, stat: &Metadata, depth: usize) -> io::Result<u64> {
     if !stat.is_dir() {
-        return Ok(data_size(&stat) / stat.nlink().max(1));
+        return Ok(data_size(stat) / stat.nlink().max(1));
     }
     let directory = Directory::open(path, depth)?;
-    Ok(directory.names()?.iter().filter_map(|name| estimate_size(&directory.entry_path(name).ok()?, depth + 1).ok()).sum())
+    let listed = directory.entries()?;
+    let entries = stat_all(&listed).into_iter().zip(&listed);
+    Ok(entries.filter_map(|(stat, (_, entry))| estimate_size(&entry.path(), &stat.ok()?, depth + 1).ok()).sum())
 }
+
+/// The first path of a source inode that has several hard links, and the serial number and fingerprint of that entry.
+type FirstLink = (Vec<FileName>, u64, Option<Stamp>);
 
 /// The state of one pass over the source trees. In its methods, `old` is the receiver's version of an entry, and is taken when
 /// that version is reused or removed. The methods return `None` for a source entry that has vanished.
@@ -117,20 +121,28 @@ struct Walk<'a> {
     path: Vec<FileName>,
     /// How many directories of `path` the receiver has entered. The receiver enters only those in which something changed.
     entered: usize,
-    /// For each source inode that has several hard links, its first path and the serial number that identifies the receiver's
-    /// inode.
-    links: HashMap<(u64, u64), (Vec<FileName>, u64)>,
+    links: HashMap<(u64, u64), FirstLink>,
     serial: &'a mut u64,
     done: u64,
     total: u64,
 }
 
 impl Walk<'_> {
-    fn visit(&mut self, name: FileName, path: &Path, known: &mut Entries) -> io::Result<()> {
+    fn visit_tree(&mut self, label: &str, path: &Path, known: &mut Entries, skips_directories: bool) -> io::Result<()> {
+        let (candidates, unchanged_bytes) =
+            known.get(label.as_bytes()).map_or((Some(Candidates::default()), 0), |top| scan::run(path, top, skips_directories));
+        self.report_progress(self.done + unchanged_bytes)?;
+        // Do not link across trees, because the receiver may have each tree on a different file system.
+        self.links.clear();
+        let Some(candidates) = candidates else { return Ok(()) };
+        self.visit(label.into(), path, known, candidates).map_err(|error| error_with_path(&self.path, &error))
+    }
+
+    fn visit(&mut self, name: FileName, path: &Path, known: &mut Entries, below: Candidates) -> io::Result<()> {
         let mut old = known.remove(&name);
         self.path.push(name.clone());
         let node = match unless_gone(fs::symlink_metadata(path))? {
-            Some(stat) if stat.is_dir() => self.visit_directory(path, &stat, &mut old)?,
+            Some(stat) if stat.is_dir() => self.visit_directory(path, &mut old, below)?,
             Some(stat) => self.visit_leaf(path, &stat, &mut old)?,
             None => None,
         };
@@ -140,26 +152,37 @@ impl Walk<'_> {
         Ok(())
     }
 
-    fn visit_directory(&mut self, path: &Path, stat: &Metadata, old: &mut Option<Node>) -> io::Result<Option<Node>> {
-        let (stamp, depth) = (stamps::reliable_stamp(stat, self.as_of), self.path.len());
-        let opened = Directory::open(path, depth - 1).and_then(|open| Ok((open.entries()?, Meta::read(path, stat)?, open)));
-        let Some((listed, meta, directory)) = unless_gone(opened)? else { return Ok(None) };
-        let (before, mut entries) = match old.take() {
-            Some(Node { stamp, content: Content::Directory(entries), .. }) => (stamp, entries),
-            mut other => self.remove(&mut other).map(|()| (None, Entries::new()))?,
+    fn visit_directory(&mut self, path: &Path, old: &mut Option<Node>, mut candidates: Candidates) -> io::Result<Option<Node>> {
+        let depth = self.path.len();
+        let Some(directory) = unless_gone(Directory::open(path, depth - 1))? else { return Ok(None) };
+        // The fingerprint is taken before the names are listed, so that it does not cover a name that the list lacks.
+        let stat = directory.0.metadata()?;
+        let stamp = stamps::reliable_stamp(&stat, self.as_of).filter(|_| stamps::has_reliable_times(&directory.0));
+        let has_changed = stamp.is_none() || old.as_ref().is_none_or(|old| old.stamp != stamp);
+        let read = Meta::read(path, &stat).and_then(|meta| Ok((meta, has_changed.then(|| directory.names()).transpose()?)));
+        let Some((meta, listed)) = unless_gone(read)? else { return Ok(None) };
+        let mut entries = match old.take() {
+            Some(Node { content: Content::Directory(entries), .. }) => entries,
+            mut other => self.remove(&mut other).map(|()| Entries::new())?,
         };
+        let mut missing = Vec::new();
+        if let Some(listed) = listed {
+            missing.extend(
+                entries
+                    .keys()
+                    .filter(|name| !listed.contains(*name))
+                    .map(|name| (name.clone(), candidates.0.remove(name).unwrap_or_default())),
+            );
+            candidates
+                .0
+                .extend(listed.into_iter().filter(|name| !entries.contains_key(name)).map(|name| (name, Candidates::default())));
+        }
         // Removals come first, to free disk space.
-        for name in missing_names(&entries, &listed) {
+        for (name, below) in missing.into_iter().chain(candidates.0) {
             let path = directory.entry_path(&name)?;
-            self.visit(name, &path, &mut entries)?;
+            self.visit(name, &path, &mut entries, below)?;
         }
-        for (stat, (name, entry)) in stat_all(&listed).into_iter().zip(listed) {
-            match entries.get(&name).and_then(|node| unchanged_size(node, &stat.ok()?)) {
-                Some(size) => self.report_progress(self.done + size)?,
-                None => self.visit(name, &entry.path(), &mut entries)?,
-            }
-        }
-        if self.entered == depth || before != Some(Stamp::from_metadata(stat)) {
+        if self.entered == depth || has_changed {
             self.enter(depth)?;
             self.to.change(Change::Leave(meta))?;
             self.entered -= 1;
@@ -169,27 +192,40 @@ impl Walk<'_> {
 
     fn visit_leaf(&mut self, path: &Path, stat: &Metadata, old: &mut Option<Node>) -> io::Result<Option<Node>> {
         let (inode, before) = ((stat.dev(), stat.ino()), self.done);
-        if let Some((first, serial)) = self.links.get(&inode).cloned() {
-            return self.send_link(first, serial, old).map(Some);
+        if let Some((first, serial, stamp)) = self.links.get(&inode).cloned() {
+            return self
+                .send_link(first, serial, old)
+                .map(|()| Some(Node { stamp: None, serial, content: Content::Link(stamp) }));
         }
-        let node = match old.take_if(|old| old.stamp == Some(Stamp::from_metadata(stat))) {
+        let mut node = match old.take_if(|old| old.stamp == Some(Stamp::from_metadata(stat))) {
             Some(unchanged) => Some(unchanged),
+            // A shared file must never be written to, so it is recorded as an entry that is replaced when it changes.
+            None if old.is_none() && self.share(stat)? => Some(self.node(Some(Stamp::from_metadata(stat)), Content::Other)),
             None if stat.is_file() => self.send_file(path, old)?,
             None => self.send_special(path, stat, old)?,
         };
-        if let Some(node) = node.as_ref().filter(|_| stat.nlink() > 1) {
-            self.links.insert(inode, (self.path.clone(), node.serial));
+        if let Some(node) = node.as_mut().filter(|_| stat.nlink() > 1) {
+            if let Content::Unread(Some(summary)) = &mut node.content {
+                summary.plain = None;
+            }
+            self.links.insert(inode, (self.path.clone(), node.serial, node.stamp));
         }
         self.report_progress(before + data_size(stat))?;
         Ok(node)
     }
 
-    fn send_link(&mut self, to: Vec<FileName>, serial: u64, old: &mut Option<Node>) -> io::Result<Node> {
+    /// Tries to take the entry being visited from an earlier snapshot.
+    fn share(&mut self, stat: &Metadata) -> io::Result<bool> {
+        self.enter(self.path.len() - 1)?;
+        Ok(stat.is_file() && stat.nlink() == 1 && self.to.share(&self.path[1..], stat))
+    }
+
+    fn send_link(&mut self, to: Vec<FileName>, serial: u64, old: &mut Option<Node>) -> io::Result<()> {
         if old.take_if(|old| old.serial == serial).is_none() {
             self.remove(old)?;
             self.send_change(|name| Change::Link { name, to })?;
         }
-        Ok(Node { stamp: None, serial, content: Content::Link })
+        Ok(())
     }
 
     fn send_file(&mut self, path: &Path, old: &mut Option<Node>) -> io::Result<Option<Node>> {

@@ -24,9 +24,13 @@ pub fn reliable_stamp(stat: &Metadata, as_of: Option<u64>) -> Option<Stamp> {
 /// A write through `mmap` updates the ctime only if the page was clean, so this function writes out dirty pages. On tmpfs such a
 /// write never updates it.
 pub fn track_writes(file: &File) -> bool {
-    let known = [EXT4_SUPER_MAGIC, XFS_SUPER_MAGIC, BTRFS_SUPER_MAGIC];
     let flags = libc::SYNC_FILE_RANGE_WAIT_BEFORE | libc::SYNC_FILE_RANGE_WRITE | libc::SYNC_FILE_RANGE_WAIT_AFTER;
     // SAFETY: the descriptor is open, and the call takes no pointers.
     let flush = || unsafe { libc::sync_file_range(file.as_raw_fd(), 0, 0, flags) } == 0;
-    fstatfs(file).is_ok_and(|system| known.contains(&system.filesystem_type())) && flush()
+    has_reliable_times(file) && flush()
+}
+
+/// Whether an entry is on a file system that is known to update the ctime with each change, and never to report a stale one.
+pub fn has_reliable_times(entry: &File) -> bool {
+    fstatfs(entry).is_ok_and(|system| [EXT4_SUPER_MAGIC, XFS_SUPER_MAGIC, BTRFS_SUPER_MAGIC].contains(&system.filesystem_type()))
 }

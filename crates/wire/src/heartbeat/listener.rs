@@ -1,6 +1,6 @@
 //! The manager's end of heartbeats: it verifies and acknowledges them.
 
-use super::{ACK_MAGIC, DATAGRAM_MAX, INTERVAL, Key, MAGIC, seal_as, spawn_thread, split};
+use super::{ACK_EVERY, ACK_MAGIC, DATAGRAM_MAX, INTERVAL, Key, MAGIC, seal_as, spawn_thread, split};
 use crate::transport::simulation::{self, Datagrams};
 use base::sync::IgnorePoison as _;
 use futures_util::FutureExt as _;
@@ -17,8 +17,6 @@ use std::{
 };
 use tokio::{io::ReadBuf, net::UdpSocket, sync::oneshot, time::timeout};
 
-/// The manager acknowledges one heartbeat in this many, beginning with the first.
-const ACK_EVERY: u64 = 2;
 /// The size of the socket's receive buffer, in bytes. It holds about a second of the heartbeats of 5,000 servers.
 const RECEIVE_BUFFER: usize = 8 << 20;
 /// The maximum number of heartbeats in one batch.
@@ -26,7 +24,7 @@ const BATCH_MAX: usize = 64;
 /// With more sessions than this, the listener pauses for [`BATCH_PAUSE`] whenever it has emptied the socket. Waking up for each
 /// datagram would cost more than handling it.
 const UNBATCHED_SESSIONS_MAX: usize = 100;
-const BATCH_PAUSE: Duration = Duration::from_millis(5);
+const BATCH_PAUSE: Duration = Duration::from_millis(10);
 /// The longest wait for a batch. It exceeds [`INTERVAL`], so that it never ends while any server sends heartbeats.
 const BATCH_TIMEOUT: Duration = INTERVAL.saturating_add(Duration::from_millis(50));
 

@@ -24,6 +24,8 @@ pub const INTERVAL: Duration = Duration::from_millis(250);
 /// The header of `GET /v1/agent/assignment` in which an agent sends the key that authenticates its heartbeats.
 pub const HEADER: &str = "roost-heartbeat-key";
 
+/// The manager acknowledges one heartbeat in this many, beginning with the first.
+const ACK_EVERY: u64 = 2;
 const MAGIC: &[u8; 4] = b"rhb1";
 const ACK_MAGIC: &[u8; 4] = b"rha1";
 /// The nice value of the threads that send and receive heartbeats.

@@ -1,6 +1,6 @@
 //! The agent's end of heartbeats. All senders of a process share one thread.
 
-use super::{DATAGRAM_MAX, INTERVAL, Key, open_ack, seal, spawn_thread};
+use super::{ACK_EVERY, DATAGRAM_MAX, INTERVAL, Key, open_ack, seal, spawn_thread};
 use crate::transport::{
     self,
     simulation::{self, Datagrams},
@@ -34,7 +34,8 @@ impl Sender {
     /// Like [`Sender::start`], and calls `acknowledged` within [`INTERVAL`] of each acknowledgement. It must not block.
     pub fn with_acks(name: Name, manager: SocketAddr, key: Key, acknowledged: impl Fn() + Send + 'static) -> Self {
         let acknowledged = Box::new(acknowledged);
-        let beats = Beats { name, manager, key, acknowledged, socket: None, failing: false, counter: 0, newest_ack: 0 };
+        let beats =
+            Beats { name, manager, key, acknowledged, socket: None, failing: false, is_sparse: false, counter: 0, newest_ack: 0 };
         let sender = Self(Arc::new(Mutex::new(beats)));
         let beats = Arc::downgrade(&sender.0);
         if simulation::with(|_| ()).is_some() {
@@ -43,6 +44,11 @@ impl Sender {
             tracing::error!(%error, "cannot start the heartbeat thread");
         }
         sender
+    }
+
+    /// Makes the sender leave out the heartbeat that follows an acknowledged one. After a loss, it still sends every one.
+    pub fn set_sparse(&self, is_sparse: bool) {
+        self.0.lock().ignore_poison().is_sparse = is_sparse;
     }
 
     /// Changes the manager's address, and sends a heartbeat there immediately.
@@ -96,6 +102,7 @@ struct Beats {
     socket: Option<Socket>,
     /// Whether the last send failed.
     failing: bool,
+    is_sparse: bool,
     counter: u64,
     newest_ack: u64,
 }
@@ -103,12 +110,17 @@ struct Beats {
 impl Beats {
     fn send_next(&mut self) {
         let manager = self.manager;
-        let ack = self.socket.as_ref().and_then(|socket| read_acks(socket, &self.key));
+        let awaited = self.counter.saturating_sub(1) / ACK_EVERY * ACK_EVERY + 1;
+        let socket = self.socket.as_ref().filter(|_| self.newest_ack < awaited);
+        let ack = socket.and_then(|socket| read_acks(socket, &self.key, awaited));
         if let Some(ack) = ack.filter(|ack| *ack > self.newest_ack) {
             self.newest_ack = ack;
             (self.acknowledged)();
         }
         self.counter += 1;
+        if self.is_sparse && ack == Some(self.counter - 1) {
+            return;
+        }
         let sent = send(&mut self.socket, manager, &seal(&self.name, self.counter, &self.key));
         match &sent {
             Err(error) if !self.failing => tracing::warn!(%error, %manager, "cannot send heartbeats"),
@@ -148,11 +160,18 @@ impl Socket {
     }
 }
 
-/// Reads the pending acknowledgements from a non-blocking socket, and returns the highest valid counter.
-fn read_acks(socket: &Socket, key: &Key) -> Option<u64> {
+/// Reads the pending acknowledgements from a non-blocking socket up to `awaited`, and returns the highest valid counter.
+fn read_acks(socket: &Socket, key: &Key, awaited: u64) -> Option<u64> {
     let mut buffer = [0; DATAGRAM_MAX + 1];
-    let received = (0..ACKS_READ_MAX).map_while(|_| socket.receive(&mut buffer).map(|length| open_ack(&buffer[..length], key)));
-    received.flatten().max()
+    let mut newest = None;
+    for _ in 0..ACKS_READ_MAX {
+        let Some(length) = socket.receive(&mut buffer) else { break };
+        newest = newest.max(open_ack(&buffer[..length], key));
+        if newest >= Some(awaited) {
+            break;
+        }
+    }
+    newest
 }
 
 /// Sends a datagram. A new socket is opened if there is none, as after a failed send.

@@ -132,6 +132,25 @@ async fn a_served_listener_hears_and_acknowledges_while_its_runtime_is_blocked()
 }
 
 #[test]
+fn a_sparse_sender_leaves_out_only_a_beat_that_follows_an_acknowledged_one() {
+    let (manager, key) = (UdpSocket::bind("127.0.0.1:0").unwrap(), Key::random());
+    manager.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
+    let sender = Sender::start(name("s1"), manager.local_addr().unwrap(), key.clone());
+    sender.set_sparse(true);
+    let receive = |acknowledges: bool| {
+        let mut buffer = [0; DATAGRAM_MAX];
+        let (length, from) = manager.recv_from(&mut buffer).unwrap();
+        let counter = split(MAGIC, &buffer[..length]).unwrap().1;
+        if acknowledges && counter % ACK_EVERY == 1 {
+            manager.send_to(&seal_as(ACK_MAGIC, &name("s1"), counter, &key), from).unwrap();
+        }
+        counter
+    };
+    assert_eq!([false; 2].map(receive), [1, 2]);
+    assert!((3..40).any(|next| receive(true) > next));
+}
+
+#[test]
 fn an_echoed_beat_and_another_key_make_no_acknowledgement() {
     let (s1, key) = (name("s1"), Key::random());
     assert_eq!(open_ack(&seal_as(ACK_MAGIC, &s1, 3, &key), &key), Some(3));

@@ -9,14 +9,16 @@ use std::{
     future::poll_fn,
     io::{self, ErrorKind},
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
-    os::fd::OwnedFd,
+    os::fd::{AsFd as _, OwnedFd},
     path::Path,
     task::{Context, Poll, ready},
+    time::Duration,
 };
 use tcp::Tcp;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::{TcpListener, TcpSocket, TcpStream, UdpSocket, UnixStream},
+    time::timeout,
 };
 
 /// The number of connections that the kernel keeps for a listener until they are accepted. It is the default of
@@ -63,13 +65,27 @@ pub(crate) async fn connect_unix(path: &Path) -> io::Result<Connection> {
     Ok(Box::new(UnixStream::connect(path).await?))
 }
 
-/// Whether the kernel at an address answers a TCP connection, even with a refusal. The caller limits how long it waits.
-pub async fn probe(address: SocketAddr) -> bool {
-    connect(address).await.err().is_none_or(|error| {
+/// Whether the kernel at an address answers a TCP connection, even with a refusal, within `limit`.
+pub async fn probe(address: SocketAddr, limit: Duration) -> bool {
+    knock(address, limit).await.err().is_none_or(|error| {
         // This machine's own lack of resources must not count against the other one.
         let is_local = matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE | libc::ENOBUFS));
         is_local || matches!(error.kind(), ErrorKind::ConnectionRefused | ErrorKind::ConnectionReset)
     })
+}
+
+/// Opens a TCP connection and closes it. The result comes from the socket, because a runtime that is behind may handle the timeout
+/// before an answer that has arrived in time.
+async fn knock(address: SocketAddr, limit: Duration) -> io::Result<()> {
+    if let Some(simulated) = simulation::with(|network| network.connect(Address::Tcp(address))) {
+        return timeout(limit, simulated).await?.map(drop);
+    }
+    let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+    let same = std::net::TcpStream::from(socket.as_fd().try_clone_to_owned()?);
+    match timeout(limit, socket.connect(address)).await {
+        Ok(connected) => connected.map(drop),
+        Err(_) => same.peer_addr().map(drop).or_else(|pending| Err(same.take_error()?.unwrap_or(pending))),
+    }
 }
 
 /// Whether an interface of this machine has the address.

@@ -20,7 +20,7 @@ use tokio::{
 
 /// A peer that acknowledges nothing for this long is dead.
 pub const PEER_TIMEOUT: Duration = Duration::from_secs(10);
-/// The time between liveness checks of a connection that is waiting for I/O.
+/// The shortest time between liveness checks of a connection that is waiting for I/O.
 const LIVENESS_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// The idle seconds before the first keepalive probe. Probes then follow every [`KEEPALIVE_INTERVAL`] seconds, up to
 /// [`KEEPALIVE_PROBES`] times.
@@ -48,20 +48,22 @@ impl Tcp {
         Ok(Self { stream, liveness_timer })
     }
 
-    /// Checks the peer on each timer tick while I/O is pending, and fails if the peer is dead.
+    /// Checks the peer while I/O is pending, and fails if it is dead. The ticks at which it cannot be dead yet are skipped.
     fn poll_liveness<T>(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<T>> {
-        while self.liveness_timer.poll_tick(cx).is_ready() {
-            if is_dead(&self.stream)? {
-                return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
-            }
+        while let Poll::Ready(tick) = self.liveness_timer.poll_tick(cx) {
+            let Some(left) = time_to_live(&self.stream)? else { return Poll::Ready(Err(io::ErrorKind::TimedOut.into())) };
+            let ticks = (tick.elapsed() + left).as_secs() / LIVENESS_CHECK_INTERVAL.as_secs() + 1;
+            self.liveness_timer.reset_at(tick + Duration::from_secs(ticks * LIVENESS_CHECK_INTERVAL.as_secs()));
         }
         Poll::Pending
     }
 }
 
-/// Whether the peer's machine has left retransmissions or probes unacknowledged for [`PEER_TIMEOUT`]. Keepalive probes are sent
+/// Returns the shortest time until the peer can count as dead, or `None` if it does.
+///
+/// It does if its machine has left retransmissions or probes unacknowledged for [`PEER_TIMEOUT`]. Keepalive probes are sent
 /// every few seconds, so a live machine has always responded recently, even if its program is not reading.
-fn is_dead(stream: &TcpStream) -> io::Result<bool> {
+fn time_to_live(stream: &TcpStream) -> io::Result<Option<Duration>> {
     // SAFETY: all-zero is a valid tcp_info, and the kernel writes no more than its length.
     let info = unsafe {
         let mut info: libc::tcp_info = std::mem::zeroed();
@@ -73,7 +75,8 @@ fn is_dead(stream: &TcpStream) -> io::Result<bool> {
         info
     };
     let asked = info.tcpi_retransmits > 0 || info.tcpi_probes > 0;
-    Ok(asked && Duration::from_millis(info.tcpi_last_ack_recv.into()) >= PEER_TIMEOUT)
+    let left = PEER_TIMEOUT.saturating_sub(Duration::from_millis(info.tcpi_last_ack_recv.into()));
+    Ok((!asked || !left.is_zero()).then_some(left))
 }
 
 impl AsyncRead for Tcp {

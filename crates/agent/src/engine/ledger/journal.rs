@@ -123,7 +123,7 @@ mod tests {
     use model::{InstanceId, assignment::ProjectedContent};
 
     fn assignment(generation: u64) -> Arc<Assignment> {
-        let pods = [(InstanceId(generation), testing::pod("c1", 5))].into();
+        let pods = [(InstanceId(generation), testing::pod("c1", 5))].into_iter().collect();
         Arc::new(Assignment { pods, ..testing::assignment(generation) })
     }
 

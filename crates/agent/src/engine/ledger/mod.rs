@@ -337,7 +337,10 @@ pub fn admit(own: &Name, held: Option<&Arc<Assignment>>, offered: &Assignment) -
     if offered.server != *own {
         return Err(AssignmentRejected::WrongServer { offered: offered.server.clone(), own: own.clone() });
     }
-    if let Some((_, pod)) = offered.pods.iter().find(|(_, pod)| !offered.templates.contains_key(&pod.template)) {
+    // The unchanged pods have been checked, unless a template has gone.
+    let checked = held.filter(|held| held.templates.keys().all(|key| offered.templates.contains_key(key)));
+    let mut unchecked = offered.changed_pods(checked.map(Arc::as_ref)).into_iter().filter_map(|id| offered.pods.get(&id));
+    if let Some(pod) = unchecked.find(|pod| !offered.templates.contains_key(&pod.template)) {
         return Err(AssignmentRejected::NoTemplate(pod.display.clone(), pod.template.clone()));
     }
     match held {
@@ -423,7 +426,9 @@ mod tests {
         assert_eq!(admit(&own, Some(&held), &different), Err(AssignmentRejected::Different(5)));
         assert_eq!(admit(&own, Some(&held), &testing::assignment(4)), Err(AssignmentRejected::Older { offered: 4, held: 5 }));
         assert!(matches!(admit(&testing::name("s2"), None, &held), Err(AssignmentRejected::WrongServer { .. })));
+        let complete = Arc::new(different.clone());
         different.templates.clear();
+        assert!(matches!(admit(&own, Some(&complete), &different), Err(AssignmentRejected::NoTemplate(..))));
         assert!(matches!(admit(&own, None, &different), Err(AssignmentRejected::NoTemplate(..))));
     }
 }

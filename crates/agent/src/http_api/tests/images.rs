@@ -298,7 +298,13 @@ async fn a_pod_that_is_read_counts_as_running_and_is_not_stopped_before_the_end(
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         assert_eq!(api.agent.instance(POD_ID).unwrap().phase, Phase::Running);
-        api.agent.assign(2, |assignment| assignment.pods.values_mut().for_each(|pod| pod.power = model::spec::Power::Off)).await;
+        api.agent
+            .assign(2, |assignment| {
+                for id in assignment.changed_pods(None) {
+                    assignment.pods.get_mut(&id).unwrap().power = model::spec::Power::Off;
+                }
+            })
+            .await;
         tokio::time::sleep(Duration::from_millis(50)).await;
         assert_eq!(api.freeze_and_stop_calls(), [format!("freeze {POD_ID} true")]);
     };

@@ -217,9 +217,14 @@ impl ManagerLocation {
         self.has_several() && (answers || self.has_session())
     }
 
-    /// Returns a random delay that keeps all agents from turning to one of several managers at the same moment.
+    /// Returns a random delay that keeps all agents from turning to a manager at the same moment.
     pub fn stagger(&self) -> Duration {
-        if self.has_several() { rules::jitter(self.spread(), base::env::seed()) } else { Duration::ZERO }
+        rules::jitter(self.spread(), base::env::seed())
+    }
+
+    /// Returns the number of servers in the cluster.
+    pub fn servers(&self) -> usize {
+        self.known().servers
     }
 
     /// Asks a manager that has refused this server whether it is in a position to do so.

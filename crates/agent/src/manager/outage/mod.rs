@@ -67,10 +67,11 @@ async fn decide(ctx: &Arc<AgentContext>, contact: &Contact, mut backends: Backen
         }
         let (next, is_outdated) = {
             let state = ctx.lock();
-            let (Some(assignment), Some(own)) = (&state.assignment, own_status(&state)) else { return };
+            let Some(assignment) = &state.assignment else { return };
             if backends.generation != assignment.generation {
                 backends = Backends::of(assignment);
             }
+            let own = backends.has_local().then(|| own_status(&state)).flatten().unwrap_or_default();
             let mut next = state.withheld.next(&backends, &own, &state.peers, base::env::timer());
             if !is_silent {
                 next.limit_to(&state.withheld);

@@ -12,7 +12,7 @@ use crate::{
     network::dataplane,
 };
 use futures_util::{
-    StreamExt as _,
+    FutureExt as _, StreamExt as _,
     future::{join, join_all},
     stream::FuturesUnordered,
 };
@@ -29,9 +29,13 @@ use std::{
     collections::BTreeMap,
     io::ErrorKind,
     net::{IpAddr, Ipv4Addr, SocketAddr},
+    pin::pin,
     time::Duration,
 };
-use tokio::time::{sleep_until, timeout_at};
+use tokio::{
+    sync::Semaphore,
+    time::{sleep_until, timeout, timeout_at},
+};
 use wire::{client::Client, identity::LiveIdentity};
 
 /// The API path at which an agent reports which of its instances are ready.
@@ -48,6 +52,13 @@ const WITNESSES: usize = 3;
 const DNS_PORT: u16 = 53;
 /// The instance port used for probes (RFC 863). It is normally closed, so the kernel replies and the program is not affected.
 const DISCARD_PORT: u16 = 9;
+/// Up to this many servers are polled without regard to [`TURNS`].
+const UNLIMITED_SERVERS_MAX: usize = 16;
+/// How long a server is polled while others wait. It is enough for a verdict, which then holds until the server's next turn.
+const TURN: Duration = Duration::from_secs(4);
+
+/// Limits the servers that this process polls at once, so that it keeps the time and the file descriptors to reach the manager.
+static TURNS: Semaphore = Semaphore::const_new(128);
 
 /// The body of a status request.
 #[derive(Serialize, Deserialize)]
@@ -59,16 +70,28 @@ pub struct StatusRequest {
 
 /// Polls the other servers until the future is dropped.
 pub async fn run(ctx: &AgentContext, assignment: &Assignment, identity: &LiveIdentity) {
-    let watched = servers_to_poll(assignment).into_iter().map(|(peer, backends)| {
-        let client =
-            agent_address(assignment, peer).and_then(|ip| Client::tls_to((ip, AGENT_PORT).into(), identity, &peer.name).ok());
-        join(
-            poll_status(ctx, assignment, &peer.name, client),
-            probe_network(ctx, &peer.name, probe_targets(assignment, peer, &backends)),
-        )
-    });
-    join_all(watched.collect::<Vec<_>>()).await;
+    let (servers, mut polls) = (servers_to_poll(assignment), Vec::new());
+    let turns = (servers.len() > UNLIMITED_SERVERS_MAX).then_some(&TURNS);
+    for (peer, backends) in &servers {
+        let poll = move || {
+            let address = agent_address(assignment, peer);
+            let client = address.and_then(|ip| Client::tls_to((ip, AGENT_PORT).into(), identity, &peer.name).ok());
+            let targets = probe_targets(assignment, peer, backends);
+            join(poll_status(ctx, assignment, &peer.name, client), probe_network(ctx, &peer.name, targets)).map(drop).boxed()
+        };
+        polls.push(take_turns(turns, poll));
+    }
+    join_all(polls).await;
     std::future::pending().await
+}
+
+/// Runs `poll` whenever it has a turn. It gives the turn up, and so closes its connections, only while all turns are taken.
+async fn take_turns<F: Future<Output = ()>>(turns: Option<&Semaphore>, poll: impl Fn() -> F) {
+    let Some(turns) = turns else { return poll().await };
+    while let Ok(_turn) = turns.acquire().await {
+        let mut polling = pin!(poll());
+        while timeout(TURN, &mut polling).await.is_err() && turns.available_permits() > 0 {}
+    }
 }
 
 /// Returns the servers to poll, each with the addresses of its backends. If this server accepts no inbound connections, it polls
@@ -77,6 +100,10 @@ fn servers_to_poll(assignment: &Assignment) -> Vec<(&Peer, Vec<Ipv4Addr>)> {
     let mut backends: BTreeMap<&Name, Vec<Ipv4Addr>> = BTreeMap::new();
     for ((address, _), located) in withheld_backends::locate(assignment) {
         backends.entry(located.server).or_default().push(address);
+    }
+    // Witnesses matter only for the verdict on another server's backends.
+    if backends.keys().all(|server| **server == assignment.server) && !is_outbound_only(assignment, &assignment.server) {
+        return Vec::new();
     }
     let all = assignment.network.peers.iter().map(|peer| (peer, backends.remove(&peer.name).unwrap_or_default()));
     let (needed, mut others): (Vec<_>, Vec<_>) =
@@ -162,10 +189,27 @@ mod tests {
     fn servers_with_backends_and_a_few_witnesses_are_asked_unless_this_one_must_announce_itself() {
         let mut assignment = testing::assignment(1);
         assignment.network.peers = (2..10).map(testing::peer).collect();
+        assert!(servers_to_poll(&assignment).is_empty());
         Arc::make_mut(&mut assignment.names).names.insert("web".to_owned(), vec![Ipv4Addr::new(10, 70, 8, 2)]);
         assert_eq!(servers_to_poll(&assignment).iter().map(|(peer, _)| peer.number).collect::<Vec<_>>(), [8, 2, 3, 4]);
         assignment.network.mesh.outbound_only.insert(name("s1"));
         assert_eq!(servers_to_poll(&assignment).len(), 8);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn servers_take_turns_only_if_there_are_too_many() {
+        for servers in [1, 6] {
+            let (turns, polled) = (&Semaphore::new(2), &std::cell::RefCell::new(Vec::new()));
+            let poll = |server: u32| {
+                take_turns(Some(turns), move || {
+                    polled.borrow_mut().push(server);
+                    std::future::pending()
+                })
+            };
+            assert!(timeout(TURN * 5 / 2, join_all((0..servers).map(poll))).await.is_err());
+            polled.borrow_mut().sort_unstable();
+            assert_eq!(polled.take(), Vec::from_iter(0..servers));
+        }
     }
 
     #[test]

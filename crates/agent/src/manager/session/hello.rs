@@ -1,6 +1,6 @@
 //! The hello that starts a session. It presents the server's facts and data, and is repeated to renew the stamp of its disk.
 
-use super::Session;
+use super::{Session, patience};
 use crate::{engine::state::State, network::address_change};
 use base::supervise::Scope;
 use http::Method;
@@ -21,6 +21,8 @@ use wire::client::Client;
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(60);
 /// How soon a hello is repeated if the manager has put off storing the stamp.
 const RETRY_INTERVAL: Duration = Duration::from_secs(3);
+/// Such hellos are spread over this many times the stagger of reconnections, because each needs a commit.
+const RETRY_SPREAD: u32 = 10;
 
 impl Session {
     /// Sends this server's addresses, facts and data to the manager. The WireGuard key is read each time, because it is rotated
@@ -60,14 +62,14 @@ impl Session {
         let mut is_put_off = first.stamps && first.position.is_none();
         loop {
             if is_put_off {
-                tokio::time::sleep(RETRY_INTERVAL).await;
+                tokio::time::sleep(RETRY_INTERVAL + self.manager.stagger() * RETRY_SPREAD).await;
             } else {
                 let has_replicas = |state: &State| first.stamps && state.has_replicated_data();
                 while !self.engine.0.wait_until(RENEWAL_INTERVAL * 60, has_replicas).await {}
                 tokio::time::sleep(RENEWAL_INTERVAL).await;
             }
             self.advance_stamp().await;
-            is_put_off = self.send_hello(client, address).await?.position.is_none();
+            is_put_off = patience::repeat(|| self.send_hello(client, address)).await?.position.is_none();
         }
     }
 

@@ -3,6 +3,7 @@
 
 mod assignments;
 mod hello;
+mod patience;
 mod reports;
 mod server_lists;
 
@@ -37,8 +38,13 @@ use wire::{
 const RECONNECT_BACKOFF: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 /// A session that lasts at least this long resets the reconnect backoff.
 const STABLE_SESSION_TIME: Duration = Duration::from_secs(2);
-/// The timeout for a request to the manager. When it expires, the session ends.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// The timeout for a request to the manager. Only a slow manager reaches it: the connections to a dead one fail earlier, and a new
+/// leader aborts them.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+/// Each attempt at a session that times out spreads the agents' next attempts further, up to this factor.
+const MAX_SPREAD: u32 = 4;
+/// The number of servers from which heartbeats are sent at half the rate, as long as they are acknowledged.
+const SPARSE_HEARTBEATS_FROM: usize = 1_000;
 
 /// How often the server's own address is checked for a change.
 const ADDRESS_POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -103,7 +109,7 @@ impl Session {
     async fn run_with(&self, link: &ManagerLink, heartbeat: &mut Heartbeat) -> std::result::Result<(), String> {
         let client = link.client.clone().with_timeout(REQUEST_TIMEOUT);
         let mut backoff = Backoff::new(RECONNECT_BACKOFF.0, RECONNECT_BACKOFF.1);
-        let (mut refused, mut last_error) = (None, String::new());
+        let (mut refused, mut last_error, mut spread) = (None, String::new(), 1);
         loop {
             let begun = base::env::timer();
             let address = self.address();
@@ -111,10 +117,13 @@ impl Session {
                 Ok(hello) => {
                     // The server is a member. If another request is refused, such as one for a route that the manager does not
                     // know, the pods must stay.
-                    refused = None;
+                    (refused, spread) = (None, 1);
                     self.run_once(&client, heartbeat, address, &hello).await
                 }
-                Err(error) => Err(error),
+                Err(error) => {
+                    spread = MAX_SPREAD.min(spread + u32::from(begun.elapsed() > patience::SLOW_FAILURE));
+                    Err(error)
+                }
             };
             self.record_end();
             // A server that has just joined, or was off while the cluster grew, learns only in this way that there are other managers.
@@ -139,7 +148,7 @@ impl Session {
             if now.saturating_duration_since(begun) >= STABLE_SESSION_TIME {
                 backoff.reset();
             }
-            tokio::time::sleep(backoff.next_delay() + self.manager.stagger()).await;
+            tokio::time::sleep(backoff.next_delay() + self.manager.stagger() * spread).await;
         }
     }
 
@@ -165,11 +174,10 @@ impl Session {
         hello: &HelloResponse,
     ) -> Result<std::convert::Infallible> {
         let (key, deltas) = (heartbeat.key.clone(), hello.deltas);
-        let lines =
-            tokio::time::timeout(REQUEST_TIMEOUT, assignments::open(client, self.engine.generation(), &key, deltas)).await;
+        let lines = tokio::time::timeout(REQUEST_TIMEOUT, assignments::open(client, &self.engine, &key, deltas)).await;
         let lines = lines.map_err(|_| Error::unreachable("the manager did not open the stream of assignments in time"))??;
         let (contact, location, manager) = (Arc::clone(&self.contact), Arc::clone(&self.manager), heartbeat.manager);
-        heartbeat.sender.get_or_insert_with(|| {
+        let sender = &*heartbeat.sender.get_or_insert_with(|| {
             Sender::with_acks(self.options.server.clone(), manager, key, move || {
                 contact.acknowledged();
                 location.acknowledged();
@@ -189,6 +197,7 @@ impl Session {
             }
             // An outage lasts until the first assignment, which a restarted manager may hold back for a minute.
             self.contact.renew();
+            sender.set_sparse(self.manager.servers() >= SPARSE_HEARTBEATS_FROM);
             let is_closed = assignment.network.mesh.outbound_only.contains(&self.options.server);
             outbound_only.send_if_modified(|known| std::mem::replace(known, is_closed) != is_closed);
             Ok(())

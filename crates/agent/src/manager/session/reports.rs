@@ -1,9 +1,10 @@
 //! Sends the server's reports to the manager, as deltas or as full copies.
 
+use super::patience;
 use crate::engine::Engine;
 use http::Method;
 use model::{
-    Error, Kind, Result,
+    Error, Result,
     path::{AGENT_REPORT, AGENT_REPORT_UPDATES},
     report::{
         Report,
@@ -23,9 +24,6 @@ const REPORT_PERIOD: Duration = Duration::from_secs(10);
 const BURST_PAUSE_FACTOR: u32 = 20;
 /// The shortest and the longest such pause.
 const BURST_PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
-/// How often an unanswered update is repeated before the session ends. A new session would cost an overloaded manager a full
-/// assignment and a full report.
-const RETRIES: usize = 2;
 
 /// Sends a report immediately, then whenever it changes and at least every [`REPORT_PERIOD`]. Only one request is in flight
 /// at a time.
@@ -84,12 +82,6 @@ impl UpdateSender {
     async fn post(&mut self, client: &Client, content: ReportContent) -> Result<ReportReceipt> {
         self.sequence += 1;
         let update = ReportUpdate { session: self.session, sequence: self.sequence, content };
-        for _ in 0..RETRIES {
-            match client.send(Method::POST, AGENT_REPORT_UPDATES, &update).await {
-                Err(error) if error.kind == Kind::Unreachable => tracing::debug!(%error, "a report is sent again"),
-                answer => return answer,
-            }
-        }
-        client.send(Method::POST, AGENT_REPORT_UPDATES, &update).await
+        patience::repeat(|| client.send(Method::POST, AGENT_REPORT_UPDATES, &update)).await
     }
 }

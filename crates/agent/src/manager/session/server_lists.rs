@@ -27,7 +27,7 @@ impl ServerLists {
         let own =
             Peer { name: name.clone(), number: network.number, underlay: network.underlay, subnet: network.subnet, key: None };
         let mut servers: Vec<Peer> = network.peers.iter().cloned().collect();
-        servers.insert(servers.partition_point(|peer| peer.name < *name), own);
+        servers.insert(servers.partition_point(|peer| peer.number < own.number), own);
         network.peers = Peers::except(intern(&self.servers, Arc::new(servers)), name.clone());
         network.mesh.members = intern(&self.members, Arc::clone(&network.mesh.members));
     }

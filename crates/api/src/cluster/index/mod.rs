@@ -16,6 +16,7 @@ use crate::{
     cluster::visits,
     plan::{Placement, Wanted, WorkloadId},
     primitives::diff::{changed_items, changed_keys},
+    spec::JobSpec,
 };
 use imbl::{OrdMap, OrdSet};
 use ipnet::Ipv4Net;
@@ -28,6 +29,8 @@ type Leases = OrdMap<(Ipv4Addr, InstanceId), Arc<Placed>>;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PlacementIndex {
     sources: Sources,
+    /// The spec that the entries of each job share.
+    job_specs: OrdMap<Name, Arc<JobSpec>>,
     servers: OrdMap<Name, Arc<ServerPlacements>>,
     networks: OrdMap<Name, Leases>,
     draining: OrdMap<InstanceId, Arc<Placed>>,
@@ -108,18 +111,26 @@ impl PlacementIndex {
         changed_keys(&self.networks, &new.networks)
     }
 
-    /// Makes the index describe `new`. Only the workloads that have changed are examined.
+    /// Makes the index describe `new`. Only the slots that have changed are examined.
     pub(crate) fn update(&mut self, new: Sources) {
         let old = std::mem::take(&mut self.sources);
         let mut added = Vec::new();
         for workload in old.changed(&new) {
-            let (spec, (before, was_finished), (after, finished)) =
-                (new.spec(&workload), old.plan(&workload), new.plan(&workload));
-            visits::add(before.len().max(after.len()));
-            let (gone, fresh) = match old.spec(&workload) == spec && was_finished == finished {
-                true => changed_items(before, after, |placement| placement.id),
-                false => (before.iter().collect(), after.iter().collect()),
-            };
+            let ((before, was_finished), (after, finished)) = (old.plan(&workload), new.plan(&workload));
+            let (spec, is_same) = self.update_spec(&workload, old.spec(&workload), new.spec(&workload));
+            let (mut gone, mut fresh) = (Vec::new(), Vec::new());
+            if let Some(ended) = was_finished.changed_slots(finished).filter(|_| is_same) {
+                for slot in before.changed_slots(after).filter(|slot| !ended.contains(slot)) {
+                    let differing = changed_items(before.in_slot(slot), after.in_slot(slot), |placement| placement.id);
+                    gone.extend(differing.0);
+                    fresh.extend(differing.1);
+                }
+                gone.extend(ended.iter().flat_map(|slot| before.in_slot(*slot)));
+                fresh.extend(ended.iter().flat_map(|slot| after.in_slot(*slot)));
+            } else {
+                gone.extend(before);
+                fresh.extend(after);
+            }
             gone.into_iter().for_each(|placement| self.remove_own(&workload, placement));
             let reservation = WorkloadSpec::reservations(spec.as_ref(), finished);
             added.extend(fresh.into_iter().map(|placement| {
@@ -136,6 +147,26 @@ impl PlacementIndex {
         }
         added.into_iter().for_each(|placed| self.insert(placed));
         self.sources = new;
+    }
+
+    /// Returns the spec for a workload's entries, and whether its existing entries have that spec.
+    fn update_spec(
+        &mut self,
+        id: &WorkloadId,
+        old: Option<WorkloadSpec>,
+        new: Option<WorkloadSpec>,
+    ) -> (Option<WorkloadSpec>, bool) {
+        let Some(WorkloadSpec::Job(job)) = &new else {
+            if let Some(name) = id.job() {
+                self.job_specs.remove(name);
+            }
+            return (new.clone(), old == new);
+        };
+        let is_same = matches!(&old, Some(WorkloadSpec::Job(old)) if old.has_same_instances(job));
+        if !is_same {
+            self.job_specs.insert(id.name().clone(), Arc::new(job.for_instances()));
+        }
+        (self.job_specs.get(id.name()).cloned().map(WorkloadSpec::Job), is_same)
     }
 
     fn update_keepers(&mut self, job: &Name, old: &BTreeSet<Ipv4Addr>, new: &BTreeSet<Ipv4Addr>) {

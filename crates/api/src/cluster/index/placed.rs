@@ -3,6 +3,7 @@
 use crate::{
     Bytes, Cpu,
     plan::{Completed, JobPlan, Placement, Wanted, WorkloadId},
+    primitives::diff::changed_items,
     spec::{ContainerSpec, JobSpec, PodTemplate},
 };
 use std::{collections::BTreeSet, sync::Arc};
@@ -18,6 +19,12 @@ impl<'a> Finished<'a> {
     pub fn of(plan: &'a JobPlan) -> Self {
         Self { completed: &plan.completed, has_failed: plan.task.as_ref().is_some_and(|task| task.failure.is_some()) }
     }
+
+    /// Returns the slots that have finished in only one of the two plans, or `None` if any instance may have.
+    pub(super) fn changed_slots(self, new: Self) -> Option<BTreeSet<u32>> {
+        let (gone, fresh) = changed_items(self.completed, new.completed, |done| done.slot);
+        (self.has_failed == new.has_failed).then(|| gone.into_iter().chain(fresh).map(|done| done.slot).collect())
+    }
 }
 
 /// A placed instance.
@@ -25,7 +32,8 @@ impl<'a> Finished<'a> {
 pub struct Placed {
     pub workload: WorkloadId,
     pub placement: Placement,
-    /// The spec that has the workload's name, or `None` if it was deleted.
+    /// The spec that has the workload's name, or `None` if it was deleted. A job's spec has no count here
+    /// ([`JobSpec::for_instances`]), so that scaling leaves the entry as it is.
     pub spec: Option<WorkloadSpec>,
     /// The memory that the instance reserves.
     pub memory: Bytes,

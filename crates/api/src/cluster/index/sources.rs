@@ -3,7 +3,7 @@
 use super::{Finished, WorkloadSpec};
 use crate::{
     Name,
-    plan::{ContainerPlan, JobPlan, Placement, WorkloadId},
+    plan::{ContainerPlan, JobPlan, Placements, WorkloadId},
     primitives::diff::changed_keys,
     spec::{ContainerSpec, JobSpec},
 };
@@ -42,11 +42,11 @@ impl Sources {
     }
 
     /// Returns a workload's placements, and which of them have finished.
-    pub fn plan(&self, workload: &WorkloadId) -> (&[Placement], Finished<'_>) {
+    pub fn plan(&self, workload: &WorkloadId) -> (Placements<'_>, Finished<'_>) {
         match workload {
-            WorkloadId::Job(name) => self.job_plans.get(name).map(|plan| (&plan.placements[..], Finished::of(plan))),
+            WorkloadId::Job(name) => self.job_plans.get(name).map(|plan| (plan.placements.view(), Finished::of(plan))),
             WorkloadId::Container(name) => {
-                self.container_plans.get(name).map(|plan| (plan.placement.as_slice(), Finished::default()))
+                self.container_plans.get(name).map(|plan| (plan.placement.as_slice().into(), Finished::default()))
             }
         }
         .unwrap_or_default()

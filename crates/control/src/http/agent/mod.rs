@@ -2,7 +2,9 @@
 
 use super::{ApiState, JsonResult};
 use api::{
-    Name, path,
+    Name,
+    assignment::{delta::AssignmentUpdate, server_list},
+    path,
     report::{
         Report,
         delta::{ReportReceipt, ReportUpdate},
@@ -20,7 +22,10 @@ use futures_util::StreamExt as _;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use service::servers::{AgentAddresses, Sessions};
-use std::net::{IpAddr, SocketAddr};
+use std::{
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+};
 use wire::{
     heartbeat,
     identity::Principal,
@@ -104,7 +109,13 @@ async fn assignment(State(sessions): State<Sessions>, who: Principal, headers: H
 }
 
 async fn assignment_updates(State(sessions): State<Sessions>, who: Principal, headers: HeaderMap) -> Result<Response, ApiError> {
-    Ok(ndjson(sessions.assignments(&who, heartbeat_key(&headers)?, true)?))
+    let mut known = headers.get(server_list::HEADER).and_then(|value| value.to_str().ok()).map(str::to_owned);
+    Ok(ndjson(sessions.assignments(&who, heartbeat_key(&headers)?, true)?.map(move |mut update| {
+        if let (AssignmentUpdate::Full(whole), Some(known)) = (&mut update, known.take()) {
+            Arc::make_mut(whole).omit_server_list(&known);
+        }
+        update
+    })))
 }
 
 async fn report(State(sessions): State<Sessions>, who: Principal, Body(report): Body<Report>) -> JsonResult<()> {

@@ -71,7 +71,7 @@ impl AssignmentDelta {
         self.changes.is_none()
     }
 
-    /// Returns the assignment that follows `old`. The two share their unchanged names, peers, routes and templates.
+    /// Returns the assignment that follows `old`. The two share their unchanged pods, names, peers, routes and templates.
     pub fn apply(&self, old: &Assignment) -> Result<Assignment, Gap> {
         let mut new = old.clone();
         self.apply_in_place(&mut new).map(|()| new)
@@ -92,7 +92,7 @@ patch_fields!(Assignment => AssignmentPatch {
     patched {
         network: NetworkAssignment,
         networks: BTreeMap<Name, Segment>,
-        pods: BTreeMap<InstanceId, PodAssignment>,
+        pods: imbl::OrdMap<InstanceId, PodAssignment>,
         templates: BTreeMap<String, Arc<PodTemplate>>,
         volumes: BTreeMap<String, AssignedVolume>,
         given: BTreeMap<String, ProjectedContent>,

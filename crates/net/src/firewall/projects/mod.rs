@@ -50,7 +50,7 @@ impl ProjectRules {
             gateway: dataplane.bridge.address,
             subnet: dataplane.bridge.subnet,
             networks: further.chain([(dataplane.range.trunc(), dataplane.ipv6)]).collect(),
-            servers: dataplane.overlay.iter().flat_map(|overlay| &overlay.remotes).map(|remote| remote.address).collect(),
+            servers: dataplane.overlay.iter().flat_map(|overlay| overlay.remotes.iter()).map(|remote| remote.address).collect(),
         })
     }
 

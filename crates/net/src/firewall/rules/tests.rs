@@ -52,7 +52,7 @@ fn dataplane(remotes: Vec<Remote>, routes: Vec<Route>) -> Dataplane {
             mac: tunnel_mac(1),
             number: 1,
             kind: Default::default(),
-            remotes,
+            remotes: remotes.into(),
         }),
         range: "10.88.0.0/16".parse().unwrap(),
         routes,

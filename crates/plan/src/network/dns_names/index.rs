@@ -1,127 +1,137 @@
-//! Keeps the name table up to date by replacing the records of the workloads that have changed.
+//! Keeps the DNS records up to date by replacing those of the slots that have changed.
 
-use super::{forwarded_domains, host_names, instance_name, stacks, vservices::VserviceIndex, workload::WorkloadNames};
-use crate::{planner::cluster_view::ClusterView, resource::network, workload::Workload};
-use api::{ClusterState, Name, assignment::NameTable, plan::WorkloadId, primitives::diff::changed_items};
+use super::{
+    forwarded_domains, host_names, instance_name,
+    stacks::{self, StackNames},
+    vservices::VserviceIndex,
+    workload::{InstanceNames, MIN_ADDRESSES, WorkloadNames},
+};
+use crate::{
+    network::{
+        changed_slots::ChangedSlots,
+        subsets::{ChangedGroups, Group, SlotKey, Subsets},
+    },
+    planner::cluster_view::ClusterView,
+    resource::network,
+    workload::Workload,
+};
+use api::{Name, OrdMap, assignment::NameTable, plan::WorkloadId};
 use std::{
     collections::{BTreeMap, BTreeSet, HashSet},
     net::Ipv4Addr,
-    sync::Arc,
+    sync::{Arc, OnceLock},
 };
+
+/// As in Docker Swarm, the name of a job with a virtual address resolves to that, and to the instances with this prefix.
+const TASKS: &str = "tasks.";
+
+/// The slot that has an address in an additional network, or `None` for the workload's names in its stack.
+type LeaseUser = (WorkloadId, Option<u32>);
 
 /// The name table, with the part that each workload has in it.
 #[derive(Clone, Default)]
 pub(crate) struct NameIndex {
     table: Arc<NameTable>,
+    /// Whether servers get only the names that they ask for. The `names` of `table` are then empty.
+    on_demand: bool,
+    /// The table with all names while they are on demand. It is built only for an agent that cannot ask.
+    complete: OnceLock<Arc<NameTable>>,
+    /// Every workload that has a spec.
     workloads: BTreeMap<WorkloadId, WorkloadNames>,
-    aliases: Contributors<Name>,
-    stacks: Contributors<Name>,
-    leases: Contributors<Ipv4Addr>,
+    aliases: BTreeMap<Name, Subsets<Vec<Ipv4Addr>, MIN_ADDRESSES>>,
+    /// The workloads that have names in each stack.
+    stacks: BTreeMap<Name, BTreeSet<WorkloadId>>,
+    /// The users of each address in an additional network, in order, with their servers.
+    leases: BTreeMap<Ipv4Addr, Vec<(LeaseUser, Name)>>,
     vservices: VserviceIndex,
 }
 
-/// The parts of the name table that an update has changed.
+/// The parts of the name table that an update may have changed.
 #[derive(Default)]
 pub(crate) struct ChangedNames {
-    pub names: HashSet<String>,
-    /// The addresses that have gained or lost their own name.
+    /// The names of workloads and the aliases.
+    labels: BTreeMap<Name, ChangedGroups>,
+    /// The slots of jobs.
+    instances: BTreeMap<Name, BTreeSet<u32>>,
+    /// The addresses that have gained or lost their own name or their server.
     pub addresses: HashSet<Ipv4Addr>,
     pub stacks: BTreeSet<Name>,
     /// Whether a part has changed that even a partial table has in full.
     pub common: bool,
+    /// Whether the complete table may differ.
+    pub any: bool,
 }
 
-/// The workloads that contribute to each of the records that several may share, in order.
-#[derive(Clone)]
-struct Contributors<K>(BTreeMap<K, Vec<WorkloadId>>);
-
-impl<K> Default for Contributors<K> {
-    fn default() -> Self {
-        Self(BTreeMap::new())
-    }
-}
-
-impl<K: Ord + Clone> Contributors<K> {
-    /// Replaces a workload's contributions, and returns the keys of those that differ.
-    fn replace<V: PartialEq>(&mut self, workload: &WorkloadId, old: &BTreeMap<K, V>, new: &BTreeMap<K, V>) -> BTreeSet<K> {
-        let changed: BTreeSet<K> = old.keys().chain(new.keys()).filter(|key| old.get(key) != new.get(key)).cloned().collect();
-        for key in &changed {
-            let mut all = self.0.remove(key).unwrap_or_default();
-            all.retain(|other| other != workload);
-            if new.contains_key(key) {
-                all.insert(all.partition_point(|other| other < workload), workload.clone());
-            }
-            self.0.extend((!all.is_empty()).then(|| (key.clone(), all)));
+impl ChangedNames {
+    /// Whether the addresses of a name may differ for a group of servers.
+    pub fn affects(&self, name: &str, group: Group) -> bool {
+        match parse_instance_name(name) {
+            Some((job, slot)) => self.instances.get(job).is_some_and(|slots| slots.contains(&slot)),
+            None => self.labels.get(name.strip_prefix(TASKS).unwrap_or(name)).is_some_and(|groups| groups.affects(group)),
         }
-        changed
     }
 
-    fn of(&self, key: &K) -> &[WorkloadId] {
-        self.0.get(key).map_or(&[], Vec::as_slice)
+    fn add_label(&mut self, label: &Name, group: Option<Group>) {
+        if group.is_some() {
+            self.labels.entry(label.clone()).or_default().add(group);
+        }
     }
+}
+
+/// The inverse of [`instance_name`].
+fn parse_instance_name(name: &str) -> Option<(&str, u32)> {
+    let (host, job) = name.split_once('.')?;
+    let digits = host.strip_prefix(job)?.strip_prefix('-')?;
+    Some((job, digits.parse().ok().filter(|slot: &u32| slot.to_string() == digits)?))
 }
 
 /// A name table that is being changed.
 struct Edit {
     table: NameTable,
     changed: ChangedNames,
-    /// The names of workloads and the aliases that must be resolved again.
-    labels: BTreeSet<Name>,
-    leases: BTreeSet<Ipv4Addr>,
-}
-
-impl Edit {
-    /// Sets the addresses of a name. A name without addresses has no entry.
-    fn set(&mut self, name: String, addresses: Vec<Ipv4Addr>) {
-        if self.table.names.get(&name).map_or(&[][..], Vec::as_slice) == addresses {
-            return;
-        }
-        match addresses.is_empty() {
-            true => self.table.names.remove(&name),
-            false => self.table.names.insert(name.clone(), addresses),
-        };
-        self.changed.names.insert(name);
-    }
 }
 
 impl NameIndex {
-    /// Returns the table. It is the same allocation for as long as its content is the same.
-    pub const fn table(&self) -> &Arc<NameTable> {
+    pub const fn is_on_demand(&self) -> bool {
+        self.on_demand
+    }
+
+    /// Returns the table whose parts other than `names` are complete.
+    pub(super) fn common(&self) -> &NameTable {
         &self.table
     }
 
-    /// Brings the table up to date. `changed` must include every workload that has changed since the last call.
-    pub fn update(&mut self, view: &ClusterView<'_>, changed: &BTreeSet<WorkloadId>) -> ChangedNames {
-        self.vservices.update(view, changed);
+    /// Returns the table with all names.
+    pub fn complete(&self) -> &Arc<NameTable> {
+        let build = || Arc::new(NameTable { names: self.all_names(), ..NameTable::clone(&self.table) });
+        if self.on_demand { self.complete.get_or_init(build) } else { &self.table }
+    }
+
+    /// Brings the records up to date. `slots` must include all that have changed since the last call.
+    pub fn update(&mut self, view: &ClusterView<'_>, slots: &ChangedSlots, on_demand: bool) -> ChangedNames {
+        self.vservices.update(view, slots, on_demand);
         let mut edit = self.begin(view);
-        for workload in changed {
-            let new = Workload::find(view.state, workload.owner()).map(|found| WorkloadNames::new(view, found));
-            self.replace(&mut edit, workload, new.unwrap_or_default());
+        for (workload, slots) in slots {
+            self.update_workload(&mut edit, view, workload, slots);
         }
-        for label in std::mem::take(&mut edit.labels) {
-            edit.set(label.to_string(), self.resolve(view.state, &label));
-        }
-        for stack in &edit.changed.stacks {
-            match stacks::resolve(stack, self.parts(self.stacks.of(stack)).map(|own| &own.stacks)) {
-                Some(names) => edit.table.stacks.insert(stack.clone(), names),
-                None => edit.table.stacks.remove(stack),
-            };
-            edit.table.redirects.remove(stack);
-            for own in self.parts(self.stacks.of(stack)).filter_map(|own| own.stacks.redirects.get(stack)) {
-                edit.table.redirects.entry(stack.clone()).or_default().extend(own);
+        let Edit { mut table, mut changed } = edit;
+        changed.stacks.iter().for_each(|stack| self.resolve_stack(&mut table, stack));
+        changed.any = (self.on_demand || on_demand) && !(changed.labels.is_empty() && changed.addresses.is_empty());
+        match (std::mem::replace(&mut self.on_demand, on_demand), on_demand) {
+            (_, true) => table.names.clear(),
+            (true, false) => table.names = self.all_names(),
+            (false, false) => {
+                let instances = changed.instances.iter().flat_map(|(job, slots)| slots.iter().map(move |slot| (job, *slot)));
+                self.write_names(&mut table.names, changed.labels.keys(), instances);
             }
         }
-        for address in edit.leases {
-            match self.parts(self.leases.of(&address)).find_map(|own| own.lease_servers.get(&address)) {
-                Some(server) => edit.table.lease_servers.insert(address, server.clone()),
-                None => edit.table.lease_servers.remove(&address),
-            };
-            edit.changed.addresses.insert(address);
+        if table != *self.table {
+            (self.table, changed.any) = (Arc::new(table), true);
         }
-        if edit.table != *self.table {
-            self.table = Arc::new(edit.table);
+        if changed.any {
+            self.complete.take();
         }
-        edit.changed
+        changed
     }
 
     /// Starts an edit with the parts of the table that belong to no single workload.
@@ -136,45 +146,137 @@ impl NameIndex {
             vservices: self.vservices.table(),
             ..NameTable::clone(&self.table)
         };
-        let changed = ChangedNames { common: table != *self.table, ..ChangedNames::default() };
-        Edit { table, changed, labels: BTreeSet::new(), leases: BTreeSet::new() }
+        Edit { changed: ChangedNames { common: table != *self.table, ..ChangedNames::default() }, table }
     }
 
-    fn replace(&mut self, edit: &mut Edit, workload: &WorkloadId, new: WorkloadNames) {
-        let old = self.workloads.remove(workload).unwrap_or_default();
-        let (gone, fresh) = changed_items(&old.instances, &new.instances, |one| one.slot);
-        edit.changed.addresses.extend(gone.iter().chain(&fresh).flat_map(|one| one.all()).chain(old.vip).chain(new.vip));
+    fn update_workload(&mut self, edit: &mut Edit, view: &ClusterView<'_>, id: &WorkloadId, slots: &BTreeSet<u32>) {
+        let (workload, known) = (Workload::find(view.state, id.owner()), self.workloads.remove(id));
+        let (existed, mut own) = (known.is_some(), known.unwrap_or_default());
+        let vip = workload.and_then(Workload::vip);
+        for slot in slots {
+            let new = workload.and_then(|workload| InstanceNames::new(view, workload, *slot));
+            self.replace_instance(edit, &mut own, &(id.clone(), *slot), new);
+        }
+        let former = std::mem::replace(&mut own.vip, vip.filter(|_| !own.instances.is_empty()));
+        if former != own.vip || existed != workload.is_some() {
+            edit.changed.add_label(id.name(), Some(Group::ALL));
+            edit.changed.addresses.extend(former.into_iter().chain(own.vip));
+        }
+        let former = std::mem::take(&mut own.stacks);
+        if let Some((workload, scope)) = workload.and_then(|found| Some((found, found.template().stack.as_ref()?))) {
+            own.stacks.add_workload(view, workload, scope);
+        }
+        if former != own.stacks {
+            self.replace_stack_names(edit, id, &former, &own.stacks);
+        }
+        self.workloads.extend(workload.map(|_| (id.clone(), own)));
+    }
+
+    fn replace_instance(&mut self, edit: &mut Edit, own: &mut WorkloadNames, key: &SlotKey, new: Option<InstanceNames>) {
+        let (old, (workload, slot)) = (own.instances.get(key), key);
+        if old == new.as_ref() {
+            return;
+        }
+        for (one, is_new) in old.map(|old| (old, false)).into_iter().chain(new.as_ref().map(|new| (new, true))) {
+            edit.changed.addresses.extend(one.addresses());
+            for (address, server) in &one.leases {
+                self.set_lease(edit, *address, (workload.clone(), Some(*slot)), is_new.then_some(server));
+            }
+            for (alias, addresses) in &one.aliases {
+                let mut all = self.aliases.remove(alias).unwrap_or_default();
+                edit.changed.add_label(alias, all.set(key, is_new.then(|| addresses.clone())));
+                self.aliases.extend((!all.is_empty()).then(|| (alias.clone(), all)));
+            }
+        }
+        edit.changed.add_label(workload.name(), own.instances.set(key, new));
         if let Some(job) = workload.job() {
-            gone.iter().for_each(|one| edit.set(instance_name(job, one.slot), Vec::new()));
-            fresh.iter().for_each(|one| edit.set(instance_name(job, one.slot), one.all().collect()));
-            // As in Docker Swarm, the job's name resolves to its virtual address, and `tasks.NAME` resolves to the instances.
-            edit.set(format!("tasks.{job}"), new.vip.map(|_| new.addresses.clone()).unwrap_or_default());
-        }
-        edit.labels.insert(workload.name().clone());
-        edit.labels.extend(self.aliases.replace(workload, &old.aliases, &new.aliases));
-        edit.changed.stacks.extend(self.stacks.replace(workload, &old.stacks.stacks, &new.stacks.stacks));
-        if old.stacks.redirects != new.stacks.redirects {
-            edit.changed.stacks.extend(old.stacks.redirects.keys().chain(new.stacks.redirects.keys()).cloned());
-        }
-        edit.leases.extend(self.leases.replace(workload, &old.lease_servers, &new.lease_servers));
-        if new != WorkloadNames::default() {
-            self.workloads.insert(workload.clone(), new);
+            edit.changed.instances.entry(job.clone()).or_default().insert(*slot);
         }
     }
 
-    /// Returns the addresses of a name without dots. The name of a container or a job takes precedence over an alias.
-    fn resolve(&self, state: &ClusterState, label: &Name) -> Vec<Ipv4Addr> {
-        if state.jobs.contains_key(label) || state.containers.contains_key(label) {
-            let named = [WorkloadId::Container(label.clone()), WorkloadId::Job(label.clone())];
-            let ready = self.parts(&named).find(|own| !own.addresses.is_empty());
-            return ready.map(|own| own.vip.map_or_else(|| own.addresses.clone(), |vip| vec![vip])).unwrap_or_default();
+    fn replace_stack_names(&mut self, edit: &mut Edit, id: &WorkloadId, old: &StackNames, new: &StackNames) {
+        for stack in old.stacks.keys().chain(new.stacks.keys()) {
+            let mut members = self.stacks.remove(stack).unwrap_or_default();
+            members.remove(id);
+            members.extend(new.stacks.contains_key(stack).then(|| id.clone()));
+            self.stacks.extend((!members.is_empty()).then(|| (stack.clone(), members)));
+            edit.changed.stacks.insert(stack.clone());
         }
-        let mut seen = HashSet::new();
-        let all = self.parts(self.aliases.of(label)).filter_map(|own| own.aliases.get(label)).flatten();
-        all.copied().filter(|address| seen.insert(*address)).collect()
+        let (old, new) = (&old.lease_servers, &new.lease_servers);
+        for address in old.keys().chain(new.keys()).filter(|address| old.get(address) != new.get(address)) {
+            self.set_lease(edit, *address, (id.clone(), None), new.get(address));
+        }
     }
 
-    fn parts(&self, workloads: &[WorkloadId]) -> impl Iterator<Item = &WorkloadNames> {
-        workloads.iter().filter_map(|workload| self.workloads.get(workload))
+    fn set_lease(&mut self, edit: &mut Edit, address: Ipv4Addr, user: LeaseUser, server: Option<&Name>) {
+        let mut users = self.leases.remove(&address).unwrap_or_default();
+        users.retain(|(other, _)| *other != user);
+        users.extend(server.map(|server| (user, server.clone())));
+        users.sort_unstable();
+        users.shrink_to_fit();
+        match users.first() {
+            Some((_, server)) => edit.table.lease_servers.insert(address, server.clone()),
+            None => edit.table.lease_servers.remove(&address),
+        };
+        self.leases.extend((!users.is_empty()).then_some((address, users)));
+        edit.changed.addresses.insert(address);
+    }
+
+    fn resolve_stack(&self, table: &mut NameTable, stack: &Name) {
+        let parts = self.stacks.get(stack).into_iter().flatten().filter_map(|id| Some(&self.workloads.get(id)?.stacks));
+        match stacks::resolve(stack, parts.clone()) {
+            Some(names) => table.stacks.insert(stack.clone(), names),
+            None => table.stacks.remove(stack),
+        };
+        table.redirects.remove(stack);
+        for own in parts.filter_map(|own| own.redirects.get(stack)) {
+            table.redirects.entry(stack.clone()).or_default().extend(own);
+        }
+    }
+
+    fn all_names(&self) -> OrdMap<String, Vec<Ipv4Addr>> {
+        let labels = self.workloads.keys().map(WorkloadId::name).chain(self.aliases.keys());
+        let instances = self.workloads.values().flat_map(|own| own.instances.subset(Group::ALL));
+        let mut names = OrdMap::new();
+        self.write_names(&mut names, labels, instances.filter_map(|((workload, slot), _)| Some((workload.job()?, *slot))));
+        names
+    }
+
+    /// Resolves these labels and slots of jobs again. A name without addresses has no entry.
+    fn write_names<'a>(
+        &self,
+        names: &mut OrdMap<String, Vec<Ipv4Addr>>,
+        labels: impl Iterator<Item = &'a Name>,
+        instances: impl Iterator<Item = (&'a Name, u32)>,
+    ) {
+        let labels = labels.flat_map(|label| [label.to_string(), format!("{TASKS}{label}")]);
+        for name in labels.chain(instances.map(|(job, slot)| instance_name(job, slot))) {
+            match self.resolve(&name, Group::ALL) {
+                same if same.as_ref() == names.get(&name) => None,
+                Some(addresses) => names.insert(name, addresses),
+                None => names.remove(&name),
+            };
+        }
+    }
+
+    /// Returns the addresses of a name for a group of servers, if it has any. The name of a container or a job takes precedence
+    /// over an alias.
+    pub fn resolve(&self, name: &str, group: Group) -> Option<Vec<Ipv4Addr>> {
+        if let Some((job, slot)) = parse_instance_name(name) {
+            let job = WorkloadId::Job(job.parse().ok()?);
+            return Some(self.workloads.get(&job)?.instances.get(&(job, slot))?.addresses().collect());
+        }
+        if let Some(job) = name.strip_prefix(TASKS) {
+            let own = self.workloads.get(&WorkloadId::Job(job.parse().ok()?))?;
+            return own.vip.map(|_| own.addresses(group));
+        }
+        let label: Name = name.parse().ok()?;
+        let named = [WorkloadId::Container(label.clone()), WorkloadId::Job(label)].map(|id| self.workloads.get(&id));
+        if named.iter().any(Option::is_some) {
+            let ready = named.into_iter().flatten().find(|own| !own.instances.is_empty())?;
+            return Some(ready.vip.map_or_else(|| ready.addresses(group), |vip| vec![vip]));
+        }
+        let (all, mut seen) = (self.aliases.get(name)?.subset(group), HashSet::new());
+        Some(all.flat_map(|(_, own)| own).copied().filter(|address| seen.insert(*address)).collect())
     }
 }

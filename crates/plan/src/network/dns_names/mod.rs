@@ -7,8 +7,8 @@ mod vservices;
 mod workload;
 
 use crate::{
+    network::changed_slots,
     planner::cluster_view::{ClusterView, ObservedState},
-    workload::workloads,
 };
 use api::{
     ClusterState, Name, Timestamp,
@@ -43,8 +43,8 @@ pub fn address(state: &ClusterState, template: &PodTemplate, placement: &Placeme
 /// twice while an upgrade replaces its instance.
 pub fn name_table(state: &ClusterState) -> NameTable {
     let mut index = index::NameIndex::default();
-    index.update(&ClusterView::new(state, Timestamp::default()), &workloads(state).map(|one| one.owner().id()).collect());
-    NameTable::clone(index.table())
+    index.update(&ClusterView::new(state, Timestamp::default()), &changed_slots::all(state), false);
+    NameTable::clone(index.complete())
 }
 
 /// Returns the DNS name of one instance of a job, such as `web-1.web`.
@@ -101,11 +101,19 @@ fn host_names(view: &ClusterView<'_>) -> BTreeMap<String, Vec<Ipv4Addr>> {
 }
 
 /// Returns the instance of each slot that receives traffic: the newest one that is ready and meant to run.
-pub(crate) fn routable_by_slot<'a>(view: &ClusterView<'_>, placements: &'a [Placement]) -> BTreeMap<u32, &'a Placement> {
-    let mut ready: Vec<&Placement> = placements.iter().filter(|placement| is_routable(view, placement)).collect();
+pub(crate) fn routable_by_slot<'a>(
+    view: &ClusterView<'_>,
+    placements: impl IntoIterator<Item = &'a Placement>,
+) -> BTreeMap<u32, &'a Placement> {
+    let mut ready: Vec<&Placement> = placements.into_iter().filter(|placement| is_routable(view, placement)).collect();
     ready.sort_by_key(|placement| (placement.slot, std::cmp::Reverse(placement.id)));
     ready.dedup_by_key(|placement| placement.slot);
     ready.into_iter().map(|placement| (placement.slot, placement)).collect()
+}
+
+/// Returns the one among a slot's instances that receives traffic.
+pub(crate) fn routable<'a>(view: &ClusterView<'_>, slot: &'a [Placement]) -> Option<&'a Placement> {
+    slot.iter().filter(|placement| is_routable(view, placement)).max_by_key(|placement| placement.id)
 }
 
 /// Whether DNS names and routes may point to this instance. It must be ready and meant to run.

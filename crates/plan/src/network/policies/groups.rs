@@ -1,11 +1,13 @@
 //! Follows the addresses of isolation groups, which separate Compose projects in the default network.
 
 use super::resolve::Instance;
-use crate::workload::Workload;
+use crate::{
+    network::{changed_slots::ChangedSlots, subsets::SlotKey},
+    workload::Workload,
+};
 use api::{
     ClusterState, Name,
     network::policies::{FEATURE, Groups, PolicyFilter},
-    plan::WorkloadId,
     project::ProjectId,
     spec::{Isolation, NetworkMode},
 };
@@ -17,27 +19,28 @@ use std::{
 /// The isolation groups of one cluster state.
 #[derive(Clone, Default)]
 pub(crate) struct GroupIndex {
-    /// The addresses of each workload that have a group.
-    workloads: BTreeMap<WorkloadId, Vec<(Ipv4Addr, String)>>,
+    /// The addresses of each slot that have a group.
+    slots: BTreeMap<SlotKey, Vec<(Ipv4Addr, String)>>,
     groups: Groups,
 }
 
 impl GroupIndex {
-    /// Follows the changed workloads, and returns the projects whose servers are affected.
-    pub fn update(&mut self, state: &ClusterState, changed: &BTreeSet<WorkloadId>) -> BTreeSet<ProjectId> {
-        let mut fresh: Vec<_> = changed.iter().map(|id| (id, addresses(state, id))).collect();
-        fresh.retain(|(id, own)| self.workloads.get(id).map_or(&[][..], Vec::as_slice) != own);
-        // All removals come first, because an address may have passed from one workload to another.
-        for (id, _) in &fresh {
-            let all = self.groups.entry(id.name().project()).or_default();
-            for (address, _) in self.workloads.remove(id).unwrap_or_default() {
+    /// Follows the changed slots, and returns the projects whose servers are affected.
+    pub fn update(&mut self, state: &ClusterState, changed: &ChangedSlots) -> BTreeSet<ProjectId> {
+        let keys = changed.iter().flat_map(|(id, slots)| slots.iter().map(|slot| (id.clone(), *slot)));
+        let all = keys.map(|key| (key.0.name().project(), addresses(state, &key), key));
+        let fresh: Vec<_> = all.filter(|(_, own, key)| self.slots.get(key).map_or(&[][..], Vec::as_slice) != own).collect();
+        // All removals come first, because an address may have passed from one slot to another.
+        for (project, _, key) in &fresh {
+            let all = self.groups.entry(*project).or_default();
+            for (address, _) in self.slots.remove(key).unwrap_or_default() {
                 all.remove(&address);
             }
         }
-        let affected = fresh.iter().map(|(id, _)| id.name().project()).collect();
-        for (id, own) in fresh.into_iter().filter(|(_, own)| !own.is_empty()) {
-            self.groups.entry(id.name().project()).or_default().extend(own.iter().cloned());
-            self.workloads.insert(id.clone(), own);
+        let affected = fresh.iter().map(|(project, ..)| *project).collect();
+        for (project, own, key) in fresh.into_iter().filter(|(_, own, _)| !own.is_empty()) {
+            self.groups.entry(project).or_default().extend(own.iter().cloned());
+            self.slots.insert(key, own);
         }
         self.groups.retain(|_, all| !all.is_empty());
         affected
@@ -70,9 +73,9 @@ pub(super) fn group_of(Instance { owner, template, .. }: &Instance<'_>) -> Optio
     }
 }
 
-fn addresses(state: &ClusterState, id: &WorkloadId) -> Vec<(Ipv4Addr, String)> {
+fn addresses(state: &ClusterState, (id, slot): &SlotKey) -> Vec<(Ipv4Addr, String)> {
     let Some(workload) = Workload::find(state, id.owner()) else { return Vec::new() };
-    let grouped = workload.placements().iter().filter_map(|placement| {
+    let grouped = workload.placements().in_slot(*slot).iter().filter_map(|placement| {
         let instance = Instance::new(state, workload.owner(), placement, workload.template_of(placement)?);
         Some((placement.address, group_of(&instance)?))
     });

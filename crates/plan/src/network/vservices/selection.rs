@@ -6,7 +6,7 @@ use crate::{
 };
 use api::{
     ClusterState, Name, Timestamp,
-    plan::{Owner, Placement, Wanted},
+    plan::{Owner, Placement, Placements, Wanted},
     project::{ProjectId, ProjectScope},
     resource::{
         Vservice,
@@ -35,7 +35,10 @@ pub struct Endpoint<'a> {
 /// Returns the endpoints of the service with this stored name, ordered by workload and slot.
 pub fn endpoints<'a>(state: &'a ClusterState, name: &Name, spec: &Vservice) -> Vec<Endpoint<'a>> {
     let view = ClusterView::new(state, Timestamp::default());
-    candidates(state, name.project(), spec).into_iter().flat_map(|owner| endpoints_of(&view, spec, owner)).collect()
+    candidates(state, name.project(), spec)
+        .into_iter()
+        .flat_map(|owner| endpoints_of(&view, spec, owner, state.placements_of(owner)))
+        .collect()
 }
 
 /// Whether the virtual address of any service may lead to a job.
@@ -76,8 +79,13 @@ fn selects(spec: &Vservice, labels: Labels<'_>, name: Option<&str>) -> bool {
     })
 }
 
-/// Returns a service's endpoints among the instances of one workload. In each slot, the newest ready instance comes last.
-pub(super) fn endpoints_of<'a>(view: &ClusterView<'a>, spec: &Vservice, owner: Owner<'_>) -> Vec<Endpoint<'a>> {
+/// Returns a service's endpoints among some instances of one workload. In each slot, the newest ready instance comes last.
+pub(super) fn endpoints_of<'a>(
+    view: &ClusterView<'a>,
+    spec: &Vservice,
+    owner: Owner<'_>,
+    among: Placements<'a>,
+) -> Vec<Endpoint<'a>> {
     let Some(workload) = Workload::find(view.state, owner).filter(|found| !found.is_powered_off()) else { return Vec::new() };
     let endpoint = |placement: &'a Placement| {
         let template: &'a PodTemplate = workload.template_of(placement)?.as_ref();
@@ -95,7 +103,7 @@ pub(super) fn endpoints_of<'a>(view: &ClusterView<'a>, spec: &Vservice, owner: O
         let ready = observed == ObservedState::Serving;
         Some(Endpoint { owner: workload.owner(), placement, template, name, address, ready, ports })
     };
-    let running = workload.placements().iter().filter(|one| one.wanted == Wanted::Run && !workload.is_predecessor(one));
+    let running = among.iter().filter(|one| one.wanted == Wanted::Run && !workload.is_predecessor(one));
     let mut all: Vec<_> = running.filter_map(endpoint).collect();
     all.sort_by_key(|one| (one.placement.slot, one.ready, one.placement.id));
     all

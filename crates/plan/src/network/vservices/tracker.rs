@@ -1,7 +1,13 @@
-//! Follows which workloads each virtual service selects, so that a change recomputes only the services that it affects.
+//! Follows which workloads each virtual service selects, so that a change recomputes only the endpoints that it affects.
 
 use super::selection::{Endpoint, candidates, endpoints_of, may_select};
-use crate::planner::cluster_view::ClusterView;
+use crate::{
+    network::{
+        changed_slots::{ChangedSlots, occupied},
+        subsets::SlotKey,
+    },
+    planner::cluster_view::ClusterView,
+};
 use api::{
     ClusterState, Name,
     plan::{Owner, WorkloadId},
@@ -17,27 +23,49 @@ pub(crate) struct Tracker {
     workloads: BTreeMap<Name, BTreeSet<WorkloadId>>,
 }
 
-/// A virtual service with the endpoints that get its connections.
-pub(crate) struct Resolved<'a> {
-    pub spec: &'a Vservice,
-    pub endpoints: Vec<Endpoint<'a>>,
+/// What may have changed in a virtual service.
+pub(crate) struct ServiceChange<'a> {
+    /// The spec, or `None` if the service was deleted.
+    pub spec: Option<&'a Vservice>,
+    /// Whether `slots` has all the service's slots, so that the former ones must be forgotten.
+    pub is_whole: bool,
+    /// The endpoints that get the service's connections in each slot.
+    pub slots: Vec<(SlotKey, Vec<Endpoint<'a>>)>,
+}
+
+impl<'a> ServiceChange<'a> {
+    fn add(&mut self, view: &ClusterView<'a>, workload: &WorkloadId, slots: &BTreeSet<u32>) {
+        let (Some(spec), placements) = (self.spec, view.state.placements_of(workload.owner())) else { return };
+        for slot in slots {
+            let mut endpoints = endpoints_of(view, spec, workload.owner(), placements.in_slot(*slot).into());
+            endpoints.retain(|one| one.ready || spec.unready);
+            self.slots.push(((workload.clone(), *slot), endpoints));
+        }
+    }
 }
 
 impl Tracker {
-    /// Returns the services whose spec or endpoints may differ, including deleted ones. `changed` must include every workload
+    /// Returns the services whose spec or endpoints may differ, including deleted ones. `changed` must include every slot
     /// that has changed since the last call.
-    pub fn update(&mut self, state: &ClusterState, changed: &BTreeSet<WorkloadId>) -> BTreeSet<Name> {
-        let mut affected = if self.records.is_same(&state.records) { BTreeSet::new() } else { self.update_specs(state) };
-        if self.workloads.is_empty() {
-            return affected;
-        }
-        for workload in changed {
+    pub fn update<'a>(&mut self, view: &ClusterView<'a>, changed: &ChangedSlots) -> BTreeMap<Name, ServiceChange<'a>> {
+        let (state, mut affected) = (view.state, BTreeMap::new());
+        let mut whole = if self.records.is_same(&state.records) { BTreeSet::new() } else { self.update_specs(state) };
+        let begin = |name: &Name, is_whole| ServiceChange { spec: find(&state.records, name), is_whole, slots: Vec::new() };
+        for (workload, slots) in changed {
             for (name, spec) in Vservice::in_scope(&state.records, ProjectScope::One(workload.name().project())) {
                 let Some(own) = self.workloads.get_mut(name) else { continue };
                 let (was_selected, is_selected) = (own.remove(workload), may_select(state, spec, workload.owner()));
                 own.extend(is_selected.then(|| workload.clone()));
-                affected.extend((was_selected || is_selected).then(|| name.clone()));
+                whole.extend((was_selected != is_selected).then(|| name.clone()));
+                if is_selected && !whole.contains(name) {
+                    affected.entry(name.clone()).or_insert_with(|| begin(name, false)).add(view, workload, slots);
+                }
             }
+        }
+        for name in whole {
+            let mut change = begin(&name, true);
+            self.workloads.get(&name).into_iter().flatten().for_each(|own| change.add(view, own, &occupied(state, own)));
+            affected.insert(name, change);
         }
         affected
     }
@@ -53,13 +81,6 @@ impl Tracker {
             }
         }
         differing
-    }
-
-    /// Resolves a service in the state of the last update. Returns `None` if it was deleted.
-    pub fn resolve<'a>(&self, view: &ClusterView<'a>, name: &Name) -> Option<Resolved<'a>> {
-        let spec = find(&view.state.records, name)?;
-        let all = self.workloads.get(name)?.iter().flat_map(|workload| endpoints_of(view, spec, workload.owner()));
-        Some(Resolved { spec, endpoints: all.filter(|one| one.ready || spec.unready).collect() })
     }
 }
 

@@ -4,10 +4,20 @@ use super::{
     pods::ServerPods,
     tables::{ClusterTables, Impact},
 };
-use crate::{network::dns_names::partial, resource::network::segment::segments, storage, traffic, workload::projected_files};
+use crate::{
+    network::{
+        dns_names::partial::{self, RequestedNames},
+        subsets::Group,
+    },
+    resource::network::segment::segments,
+    storage, traffic,
+    workload::projected_files,
+};
 use api::{
-    ClusterState, Name,
-    assignment::{AssignedSection, Assignment, NameTable, NetworkAssignment, Route, delta::AssignmentDelta, holders},
+    Name,
+    assignment::{
+        AssignedSection, Assignment, NameTable, NetworkAssignment, Route, delta::AssignmentDelta, holders, server_list,
+    },
     cluster::generations::REPLICATED_SECTION,
 };
 use std::{
@@ -22,6 +32,9 @@ pub struct ServerFeed {
     /// Whether the agent can work with a partial name table.
     asks_for_names: bool,
     pods: ServerPods,
+    /// The group whose subsets of long lists the server gets.
+    group: Group,
+    requested: RequestedNames,
     /// The stacks that a partial name table has: those of the pods, and those that share a network with them.
     stacks: BTreeSet<Name>,
     /// The assignment without its pods.
@@ -53,6 +66,8 @@ impl ServerFeed {
             server,
             asks_for_names,
             pods: ServerPods::default(),
+            group: Group::ALL,
+            requested: RequestedNames::default(),
             stacks: BTreeSet::new(),
             frame: None,
             stale: Stale { pods: true, networks: true, rest: true },
@@ -66,8 +81,12 @@ impl ServerFeed {
         self.stale.networks |= impact.topology || frame.networks.keys().any(|name| impact.networks.contains(name));
         self.stale.rest |= impact.everywhere || impact.servers.contains(&self.server);
         self.stale.rest |= !impact.projects.is_disjoint(&self.pods.projects);
-        self.stale.rest |= impact.has_new_names
-            && (frame.names.covered.is_none() || partial::is_outdated(&frame.names, &self.stacks, &impact.names));
+        self.stale.rest |= impact.routes.affects(self.group);
+        self.stale.rest |= !self.pods.publishers.is_empty() && impact.reported.contains(&self.server);
+        if impact.names.any {
+            self.stale.rest |= self.requested.invalidate(&impact.names, self.group);
+            self.stale.rest |= frame.names.covered.is_none() || partial::is_outdated(&frame.names, &self.stacks, &impact.names);
+        }
     }
 
     /// Whether [`Self::refresh`] may find a change.
@@ -101,7 +120,7 @@ impl ServerFeed {
             return Refreshed::Unchanged;
         }
         let former = self.refresh_pods(tables);
-        self.refresh_stacks(tables);
+        self.refresh_selection(tables);
         let Some(mut new) = self.next_frame(tables) else { return Refreshed::Removed };
         adapt(&mut new);
         let refreshed = if let Some(mut old) = self.frame.take() {
@@ -120,7 +139,7 @@ impl ServerFeed {
             new.number(generation(), None);
             Refreshed::First
         };
-        (self.frame, self.stale) = (Some(Assignment { pods: BTreeMap::new(), ..new }), Stale::default());
+        (self.frame, self.stale) = (Some(Assignment { pods: Default::default(), ..new }), Stale::default());
         refreshed
     }
 
@@ -135,7 +154,7 @@ impl ServerFeed {
     /// Returns the whole assignment of a new feed, without generations.
     pub(super) fn unnumbered(mut self, tables: &ClusterTables) -> Option<Assignment> {
         self.refresh_pods(tables);
-        self.refresh_stacks(tables);
+        self.refresh_selection(tables);
         Some(Assignment { pods: self.pods.all(), ..self.next_frame(tables)? })
     }
 
@@ -146,10 +165,19 @@ impl ServerFeed {
         Some(std::mem::replace(&mut self.pods, fresh))
     }
 
-    fn refresh_stacks(&mut self, tables: &ClusterTables) {
+    /// Determines the server's group, and the content of its name table if that is partial.
+    fn refresh_selection(&mut self, tables: &ClusterTables) {
+        let state = tables.state();
+        let group = state.servers.get(&self.server).map_or(Group::ALL, |spec| Group::of_server(spec.number, tables.depth));
         let was_partial = self.frame.as_ref().is_some_and(|frame| frame.names.covered.is_some());
-        if tables.names_on_demand && self.asks_for_names && (self.stale.pods || self.stale.networks || !was_partial) {
-            self.stacks = partial::with_neighbours(tables.state(), &self.pods.stacks, &self.pods.networks);
+        if std::mem::replace(&mut self.group, group) != group || !was_partial {
+            self.requested = RequestedNames::default();
+        }
+        if tables.names.is_on_demand() && self.asks_for_names {
+            self.requested.refresh(state, &tables.names, &self.server, group);
+            if self.stale.pods || self.stale.networks || !was_partial {
+                self.stacks = partial::with_neighbours(state, &self.pods.stacks, &self.pods.networks);
+            }
         }
     }
 
@@ -157,7 +185,8 @@ impl ServerFeed {
         let (state, server, templates) = (tables.state(), &self.server, self.pods.templates());
         let spec = state.servers.get(server)?;
         let kept = self.frame.as_ref().filter(|_| !self.stale.networks);
-        let routes = tables.routes.on(state, server, &self.pods.publishers);
+        let of_group = tables.routes.shared(self.group);
+        let routes = tables.routes.on(state, server, &of_group, &self.pods.publishers);
         let volumes = storage::volume::assigned_volumes(state, server, templates.values());
         let mut shared = storage::shared::assigned_sources(state);
         shared.extend(storage::volume::external::assigned_sources(state, &volumes));
@@ -165,12 +194,12 @@ impl ServerFeed {
             generation: 0,
             server: server.clone(),
             network: NetworkAssignment {
-                projects: tables.projects.on(&self.pods.projects),
+                projects: tables.projects.on(&self.pods.projects, &of_group.addresses),
                 policies: tables.groups.add_to(tables.policies.on(state, server), state, server),
                 ..tables.membership.network_of(state, spec)?
             },
             networks: kept.map_or_else(|| segments(state, spec, self.pods.networks.iter()), |kept| kept.networks.clone()),
-            pods: BTreeMap::new(),
+            pods: Default::default(),
             volumes,
             replaced: state.strays.contains(server),
             given: projected_files::contents(state, templates.values()),
@@ -179,28 +208,27 @@ impl ServerFeed {
             templates,
             names: self.names(tables, &routes),
             routes,
-            sections: sections(state, server),
+            sections: sections(tables, server),
             managers: Arc::clone(&tables.membership.managers),
         })
     }
 
     fn names(&self, tables: &ClusterTables, routes: &[Route]) -> Arc<NameTable> {
-        let all = tables.names.table();
-        match tables.names_on_demand && self.asks_for_names {
-            true => {
-                Arc::new(partial::with_backends(partial::select(tables.state(), all, &self.server, &self.stacks), all, routes))
-            }
-            false => Arc::clone(all),
+        match tables.names.is_on_demand() && self.asks_for_names {
+            true => Arc::new(partial::select(&tables.names, &self.requested, &self.stacks, routes)),
+            false => Arc::clone(tables.names.complete()),
         }
     }
 }
 
 /// Returns the sections that have no field of their own in an assignment.
-fn sections(state: &ClusterState, server: &Name) -> BTreeMap<String, AssignedSection> {
+fn sections(tables: &ClusterTables, server: &Name) -> BTreeMap<String, AssignedSection> {
+    let (state, version) = (tables.state(), tables.server_list_version().map(|own| (server_list::SECTION, own.into())));
     let assigned = traffic::assigned_holders(state, server);
     let holders = (!assigned.is_empty()).then(|| (holders::SECTION, serde_json::json!(assigned)));
     let lost = state.lost_ids.for_server(server).map(|lost| (api::report::strays::LOST_IDS, serde_json::json!(lost)));
     let replicated = storage::conflicts::has_replicated_data(state, server).then_some((REPLICATED_SECTION, true.into()));
-    let all = holders.into_iter().chain(lost).chain(replicated).chain(crate::backup::contents::assigned_section(state));
+    let all =
+        holders.into_iter().chain(lost).chain(replicated).chain(version).chain(crate::backup::contents::assigned_section(state));
     all.map(|(name, desired)| (name.to_owned(), AssignedSection { generation: 0, desired })).collect()
 }

@@ -7,7 +7,11 @@ use api::{
     cluster::{managers::ManagerAddress, server::ServerSpec},
     path::MANAGER_PORT,
 };
+use sha2::{Digest as _, Sha256};
 use std::sync::Arc;
+
+/// The number of servers from which their list has a version. A shorter list takes less than 4 KB.
+const MIN_VERSIONED: usize = 16;
 
 /// What each server needs to know about the others.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -36,6 +40,12 @@ impl Membership {
             exposed_console: view.state.console.exposed,
             managers: Arc::new(managers(view.state)),
         }
+    }
+
+    /// Returns a digest of the list of servers, which is the same on every manager.
+    pub fn version(&self) -> Option<String> {
+        let list = (self.peers.len() >= MIN_VERSIONED).then_some((&self.peers, &self.mesh.fingerprints, &self.mesh.workers))?;
+        Some(hex::encode(&Sha256::digest(serde_json::to_vec(&list).ok()?)[..16]))
     }
 
     /// Returns a server's configuration in the cluster network, or `None` before the cluster's start.

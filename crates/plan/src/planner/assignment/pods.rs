@@ -45,7 +45,7 @@ struct Pod {
 
 /// The address of a template, and the number of a slot that has substitute volumes.
 type TemplateKey = (usize, Option<u32>);
-type Pods = BTreeMap<InstanceId, PodAssignment>;
+type Pods = imbl::OrdMap<InstanceId, PodAssignment>;
 
 impl ServerPods {
     /// Collects a server's pods. The digests of templates are taken from `known` where possible.

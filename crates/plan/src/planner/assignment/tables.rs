@@ -3,6 +3,7 @@
 use super::membership::Membership;
 use crate::{
     network::{
+        changed_slots::{self, ChangedSlots},
         dns_names::{
             index::{ChangedNames, NameIndex},
             partial,
@@ -10,10 +11,15 @@ use crate::{
         isolation::ProjectIndex,
         policies::{PolicyIndex, groups::GroupIndex},
         routes::JobRoutes,
+        subsets::{self, ChangedGroups},
     },
     planner::{changes::Changes, cluster_view::ClusterView},
     storage::conflicts::{self, Holds},
-    workload::{Workload, rolling_restart::deferred_restarts, workloads},
+    workload::{
+        Workload,
+        rolling_restart::{deferred_restarts, has_old_files},
+        workloads,
+    },
 };
 use api::{
     ClusterState, InstanceId, Name, Timestamp, assignment::sections::NAMES, cluster::index::Placed, plan::WorkloadId,
@@ -21,7 +27,7 @@ use api::{
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
+    sync::{Arc, OnceLock},
 };
 
 /// The names, routes and peers of one cluster state.
@@ -29,14 +35,16 @@ use std::{
 pub struct ClusterTables {
     state: ClusterState,
     pub(super) names: NameIndex,
-    /// Whether servers get only the names that they ask for.
-    pub(super) names_on_demand: bool,
+    /// The depth of the groups among which long lists of instances are divided. It is 0 unless names are on demand.
+    pub(super) depth: u32,
     pub(super) routes: JobRoutes,
     pub(super) projects: ProjectIndex,
     pub(super) policies: PolicyIndex,
     pub(super) groups: GroupIndex,
     pub(super) membership: Membership,
-    /// The instances that must not restart for changed files yet.
+    /// The version of `membership`, which is computed when an assignment first needs it.
+    server_list_version: OnceLock<Option<String>>,
+    /// For each workload that has an instance with old files, the instances that must not restart yet.
     deferred: BTreeMap<WorkloadId, BTreeSet<InstanceId>>,
     /// The instances that must not run, because their data differs from the cluster's record of it.
     holds: Holds,
@@ -58,8 +66,10 @@ pub struct Impact {
     /// The projects whose servers need other addresses for their firewall.
     pub(super) projects: BTreeSet<api::project::ProjectId>,
     pub(super) names: ChangedNames,
-    /// Whether the complete name table differs.
-    pub(super) has_new_names: bool,
+    /// The groups of servers whose routes may differ.
+    pub(super) routes: ChangedGroups,
+    /// The servers that report other instances, on which the routes of their standalone containers depend.
+    pub(super) reported: BTreeSet<Name>,
 }
 
 impl ClusterTables {
@@ -77,7 +87,7 @@ impl ClusterTables {
 
     /// Makes the tables describe another state.
     pub fn update(&mut self, state: &ClusterState) -> Impact {
-        let was = self.names_on_demand;
+        let was = self.names.is_on_demand();
         self.update_with(state, |state| partial::is_too_large(state, was))
     }
 
@@ -94,23 +104,27 @@ impl ClusterTables {
             .then(|| Membership::new(&view))
             .filter(|fresh| *fresh != self.membership)
         {
-            (self.membership, impact.topology) = (fresh, true);
+            (self.membership, self.server_list_version, impact.topology) = (fresh, OnceLock::new(), true);
         }
-        let names = Arc::clone(self.names.table());
-        impact.names = self.names.update(&view, &changes.workloads);
-        impact.has_new_names = !Arc::ptr_eq(&names, self.names.table());
-        impact.everywhere |= self.routes.update(&view, &changes.workloads);
-        impact.everywhere |= std::mem::replace(&mut self.names_on_demand, is_large(&new)) != self.names_on_demand;
-        impact.projects = self.projects.update_addresses(&old, &new, &changes.workloads);
+        let (slots, is_large) = (changed_slots::between(&old, &new, &changes), is_large(&new));
+        impact.everywhere |= is_large != self.names.is_on_demand();
+        if impact.topology || is_large != self.names.is_on_demand() {
+            self.depth = if is_large { subsets::depth(&new) } else { 0 };
+        }
+        impact.names = self.names.update(&view, &slots, is_large);
+        let routes = self.routes.update(&view, &slots, self.depth);
+        impact.routes = routes.groups;
+        impact.servers.extend(routes.servers);
+        impact.projects = self.projects.update_addresses(&old, &new, &slots);
         // A workload of the default project may be a shared web server.
         let has_moved = !impact.projects.is_empty() || changes.workloads.iter().any(|one| one.name().project().is_default());
         let has_new_rules = !old.projects.is_same(&new.projects) || !old.records.is_same(&new.records);
         if impact.everywhere || impact.topology || has_moved || has_new_rules || old.forwards != new.forwards {
-            impact.everywhere |= self.projects.update_rules(&new, self.routes.shared());
+            impact.everywhere |= self.projects.update_rules(&new, self.routes.listed());
         }
         impact.projects.extend(self.policies.update(&old, &new));
-        impact.projects.extend(self.groups.update(&new, &changes.workloads));
-        impact.pods.extend(self.update_deferred(&old, &changes));
+        impact.projects.extend(self.groups.update(&new, &slots));
+        impact.pods.extend(self.update_deferred(&old, &slots));
         impact.pods.extend(self.update_holds());
         // The holders in a proxy list the ready instances of a job that may sleep.
         if changes.workloads.iter().any(|one| new.records.get(Kind::Autoscaler, one.name()).is_some()) {
@@ -120,6 +134,10 @@ impl ClusterTables {
         }
         impact.servers.extend(changes.servers);
         impact
+    }
+
+    pub(super) fn server_list_version(&self) -> Option<&str> {
+        self.server_list_version.get_or_init(|| self.membership.version()).as_deref()
     }
 
     pub(super) fn keeps_files(&self, placed: &Placed) -> bool {
@@ -138,22 +156,25 @@ impl ClusterTables {
     }
 
     /// Decides again which instances wait with a restart, and returns the servers of those for which that has changed.
-    fn update_deferred(&mut self, old: &ClusterState, changes: &Changes) -> Vec<Name> {
+    fn update_deferred(&mut self, old: &ClusterState, changed: &ChangedSlots) -> Vec<Name> {
         let state = &self.state;
-        let mut scope: BTreeSet<WorkloadId> = changes.workloads.iter().chain(self.deferred.keys()).cloned().collect();
-        if !old.records.is_same(&state.records) || old.rendered != state.rendered || !changes.servers.is_empty() {
+        let mut scope: BTreeSet<WorkloadId> = changed.keys().chain(self.deferred.keys()).cloned().collect();
+        let has_new_files = !old.records.is_same(&state.records) || old.rendered != state.rendered;
+        if has_new_files {
             scope.extend(workloads(state).map(|workload| workload.owner().id()));
         }
         let mut servers = Vec::new();
         for id in scope {
-            let before = self.deferred.remove(&id).unwrap_or_default();
+            let before = self.deferred.remove(&id);
             let Some(workload) = Workload::find(state, id.owner()) else { continue };
-            let now = deferred_restarts(state, workload);
+            let is_restarting = has_old_files(state, workload, changed.get(&id).filter(|_| before.is_none() && !has_new_files));
+            let (before, now) =
+                (before.unwrap_or_default(), if is_restarting { deferred_restarts(state, workload) } else { BTreeSet::new() });
             if now != before {
                 let differing = workload.placements().iter().filter(|one| now.contains(&one.id) != before.contains(&one.id));
                 servers.extend(differing.map(|one| one.server.clone()));
             }
-            self.deferred.extend((!now.is_empty()).then_some((id, now)));
+            self.deferred.extend(is_restarting.then_some((id, now)));
         }
         servers
     }
@@ -173,13 +194,16 @@ impl Impact {
             pods.extend(draining.map(|(_, placed)| placed.placement.server.clone()));
         }
         let strays = old.strays.iter().chain(&new.strays).filter(|one| old.strays.contains(*one) != new.strays.contains(*one));
+        let reported: Vec<&Name> = changed_keys(&old.reports, &new.reports).collect();
+        let asking = reported.iter().copied().filter(|server| requested_names(old, server) != requested_names(new, server));
+        let has_other_instances = |server: &&Name| {
+            let [before, after] = [old, new].map(|state| state.reports.get(*server).map(|report| &report.instances));
+            before != after
+        };
         Self {
             pods,
-            servers: changed_keys(&old.reports, &new.reports)
-                .filter(|server| observed(old, server) != observed(new, server))
-                .chain(strays)
-                .cloned()
-                .collect(),
+            servers: asking.chain(strays).cloned().collect(),
+            reported: reported.iter().copied().filter(has_other_instances).cloned().collect(),
             everywhere: old.volumes != new.volumes
                 || old.rendered != new.rendered
                 || old.forwards != new.forwards
@@ -192,9 +216,7 @@ impl Impact {
     }
 }
 
-/// Returns the parts of a server's report that its own assignment depends on: the instances, for the routes of standalone
-/// containers, and the names that it asks for.
-fn observed<'a>(state: &'a ClusterState, server: &Name) -> Option<impl PartialEq + use<'a>> {
-    let report = state.reports.get(server)?;
-    Some((&report.instances, report.sections.get(NAMES).map(|section| &section.observed)))
+/// Returns the names that a server asks for, or `None` if it has not reported.
+fn requested_names<'a>(state: &'a ClusterState, server: &Name) -> Option<impl PartialEq + use<'a>> {
+    Some(state.reports.get(server)?.sections.get(NAMES).map(|section| &section.observed))
 }

@@ -61,11 +61,10 @@ pub(crate) fn address(state: &ClusterState, record: &Record, server: &Name) -> O
     Some(state.container_plans.get(&name)?.placement.as_ref()?.address)
 }
 
-/// Returns the addresses of the web server and load balancer containers that have a floating IP, which keepalived checks.
-pub(crate) fn checked_addresses(state: &ClusterState) -> Vec<Option<Ipv4Addr>> {
-    let floating = api::resource::Kind::MANAGED.iter().flat_map(|kind| state.records.of_kind(*kind));
-    let floating = floating.filter(|record| record.spec.floating_ip().is_some());
-    floating.flat_map(|record| record.spec.instance_servers().iter().map(move |server| address(state, record, server))).collect()
+/// Returns the addresses of a proxy's containers if it has a floating IP, for which keepalived checks them.
+pub(crate) fn checked_addresses(state: &ClusterState, record: &Record) -> Vec<Option<Ipv4Addr>> {
+    let servers = record.spec.instance_servers().iter().filter(|_| record.spec.floating_ip().is_some());
+    servers.map(|server| address(state, record, server)).collect()
 }
 
 /// Returns the old and new name of each container that is renamed when `record` is stored. The commit that stores `record` must

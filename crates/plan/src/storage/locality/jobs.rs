@@ -202,12 +202,11 @@ pub(crate) fn servers_of_slot(state: &ClusterState, spec: &JobSpec, plan: &JobPl
     // tell whether the instance has data, so assume that it does.
     let is_unknown =
         |old: &PodTemplate| old.containers.iter().any(|one| one.image.digest.is_some() && image_of(state, one).is_none());
-    let earlier =
-        plan.placements.iter().take_while(|_| spec.revision > 1).filter(|one| one.slot == slot && one.revision != revision);
+    let earlier = plan.placements.in_slot(slot).iter().take_while(|_| spec.revision > 1).filter(|one| one.revision != revision);
     if let Some(old) = earlier.into_iter().find(|one| template_of(spec, one.revision).is_some_and(|old| is_unknown(old))) {
         return vec![old.server.clone()];
     }
-    let is_running = || plan.placements.iter().any(|one| one.slot == slot);
+    let is_running = || !plan.placements.in_slot(slot).is_empty();
     if spec.claimed.apply(template, slot).is_some_and(|own| anonymous_paths(state, &own).is_empty()) {
         return Vec::new();
     }

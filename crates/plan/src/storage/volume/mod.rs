@@ -44,7 +44,7 @@ fn templates(state: &ClusterState) -> impl Iterator<Item = (Owner<'_>, Option<&J
     let lone = state.containers.iter().map(|(name, spec)| (Owner::Container(name), None, spec.template.as_ref()));
     lone.chain(state.jobs.iter().flat_map(|(name, spec)| {
         let plan = state.job_plans.get(name).map(AsRef::as_ref);
-        let placed = plan.into_iter().flat_map(|plan| &plan.placements).map(|one| one.revision);
+        let placed = state.placed_revisions(name).into_iter();
         let revisions: BTreeSet<u32> = placed.chain([spec.revision, crate::effective_revision(spec, plan)]).collect();
         revisions
             .into_iter()

@@ -6,5 +6,6 @@ mod names_on_demand;
 pub mod path_check;
 mod policies;
 mod stack_names;
+mod subsets;
 pub mod user_networks;
 mod vservices;

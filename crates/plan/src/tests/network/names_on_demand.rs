@@ -24,7 +24,7 @@ fn names_are_on_demand_from_above_the_limit_until_the_cluster_has_halved() {
     let (mut tables, mut feed) = (ClusterTables::default(), ServerFeed::new(name("s2"), true));
     for (instances, is_partial) in [(4_000, false), (4_001, true), (4_000, true), (2_001, true), (2_000, false), (4_000, false)] {
         let mut state = world.state.clone();
-        Arc::make_mut(state.job_plans.get_mut("web").unwrap()).placements.truncate(instances);
+        Arc::make_mut(state.job_plans.get_mut("web").unwrap()).placements.retain(|one| one.slot <= instances);
         feed.invalidate(&tables.update(&state));
         assert_eq!(refreshed_names(&mut feed, &tables).covered.is_some(), is_partial, "{instances} instances");
     }

@@ -27,10 +27,16 @@ fn replace(world: &mut World, slot: u32) -> Placement {
     instance(world, slot)
 }
 
+fn oldest_first(world: &World) -> Vec<Placement> {
+    let mut all = world.plan("web").placements.to_vec();
+    all.sort_by_key(|one| one.id);
+    all
+}
+
 fn run_while_true(world: &mut World, holds: impl Fn(&World, &[Placement]) -> bool) {
     for _ in 0..100 {
         world.step();
-        assert!(holds(world, &world.plan("web").placements), "{}", world.show());
+        assert!(holds(world, &oldest_first(world)), "{}", world.show());
     }
 }
 
@@ -84,7 +90,7 @@ fn an_ordered_job_starts_upwards_and_upgrades_and_stops_downwards() {
     let mut world = with_rules("3", json!({"ordered": true}));
     run_while_true(&mut world, |world, all| all.iter().all(|one| one.slot as usize <= world.ready_count("web") + 1));
     assert_eq!(run_upgrade(world.run("upgrade web image=nginx:2"), "web"), (2, 3));
-    assert!(world.plan("web").placements.iter().map(|one| one.slot).eq([3, 2, 1]));
+    assert!(oldest_first(&world).iter().map(|one| one.slot).eq([3, 2, 1]));
     run_while_true(world.run("scale web 0"), |_, all| all.iter().skip(1).all(|one| one.wanted == Wanted::Run));
     assert!(world.plan("web").placements.is_empty());
 }
@@ -150,7 +156,7 @@ fn an_unhealthy_instance_can_stay_in_place() {
     let mut world = three_servers("job web 1");
     world.change("web", |job| Arc::make_mut(&mut job.template).restart_in_place = true);
     let before = instance(world.run("settle"), 1);
-    assert_eq!(world.run("sick web/1\nsettle").plan("web").placements, [before]);
+    assert_eq!(world.run("sick web/1\nsettle").plan("web").placements.to_vec(), [before]);
 }
 
 #[test]

@@ -84,7 +84,7 @@ fn a_new_instance_has_until_the_deadline_to_become_healthy() {
     let mut world = three_servers("job web 2 parallel=1\nsettle\nupgrade web image=slow\nbad web 2 hangs\nlook\nlook");
     let newest = world.plan("web").placements.iter().max_by_key(|one| one.id).unwrap().clone();
     world.run(&format!("sick web/{}", newest.slot)).run("look\ntick 20s\nlook\nlook");
-    assert!(world.plan("web").placements.contains(&newest), "it is not replaced:\n{}", world.show());
+    assert!(world.plan("web").placements.in_slot(newest.slot).contains(&newest), "it is not replaced:\n{}", world.show());
     assert_eq!(world.rollout("web"), Some(RolloutState::Running));
     world.run("tick 10s\nlook\nsettle");
     assert_eq!((world.rollout("web"), revisions(&world, "web")), (Some(RolloutState::RolledBack), vec![1; 2]));

@@ -62,7 +62,7 @@ impl Draft<'_> {
             fit(context, at, &Slot { current: vec![at], ..Slot::default() }).is_ok()
         };
         self.replica_for(need).is_some()
-            && self.plan.placements.iter().filter(|old| old.slot == need.slot).any(could_stay)
+            && self.placements.iter().filter(|old| old.slot == need.slot).any(could_stay)
             && self.lacks_address(view, context.fleet, need, server)
     }
 
@@ -82,8 +82,7 @@ impl Draft<'_> {
     /// Returns the additional networks, with their subnets on a server, in which a replica has no address to use again.
     fn new_leases(&self, view: &ClusterView<'_>, slot: u32, server: usize) -> Vec<(&Name, Ipv4Net)> {
         let Some(replica) = Replica::of(self.spec, &self.plan, slot) else { return Vec::new() };
-        let is_unused =
-            |address: Ipv4Addr| self.plan.placements.iter().flat_map(|one| &one.leases).all(|own| own.address != address);
+        let is_unused = |address: Ipv4Addr| self.placements.iter().flat_map(|one| &one.leases).all(|own| own.address != address);
         let attachments = template_of(self.spec, self.target).into_iter().flat_map(|template| &template.attachments);
         let parts = attachments.filter(|one| one.address.is_none()).filter_map(|one| {
             Some((&one.network, network::by_name(view.state, &one.network)?.server_subnet(view.servers[server].spec.number)?))

@@ -40,8 +40,9 @@ impl Draft<'_> {
                 && has_min_ready(self.spec, &self.plan, one)
         };
         if lacks_first_available(self.spec, &self.plan)
-            && self.plan.placements.len() >= self.wanted.count() as usize
-            && self.plan.placements.iter().all(is_available)
+            && self.placements.len() + self.sum_of_closed(|class| class.instances.len()) as usize >= self.wanted.count() as usize
+            && !self.placements.is_empty()
+            && self.placements.iter().all(is_available)
         {
             self.plan.first_available = Some(view.now.max(self.spec.created));
         }
@@ -62,7 +63,7 @@ impl Draft<'_> {
             let available = known.is_some_and(|known| known.available) || since.after(min_ready) <= view.now;
             Some(ReadyInstance { slot: one.slot, id: one.id, since, available })
         };
-        let mut ready: Vec<_> = self.plan.placements.iter().filter_map(updated).collect();
+        let mut ready: Vec<_> = self.placements.iter().filter_map(updated).collect();
         ready.sort_by_key(|one| one.id);
         let times = ready.iter().filter(|one| !one.available).map(|one| one.since.after(min_ready));
         if let Some(due) = times.filter(|due| *due > view.now).min() {

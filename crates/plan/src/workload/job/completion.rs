@@ -9,7 +9,7 @@ use crate::{
     planner::cluster_view::{ClusterView, ObservedState, runs_to_completion},
     workload::template::{is_completed, template_of},
 };
-use api::plan::{Completed, JobPlan, Wanted};
+use api::plan::{Completed, Wanted};
 use std::collections::HashSet;
 
 impl Draft<'_> {
@@ -17,8 +17,7 @@ impl Draft<'_> {
     /// a revision that is no longer in the job's history.
     pub(super) fn record_completions(&mut self, view: &ClusterView<'_>, groups: &Groups) {
         let (spec, now) = (self.spec, view.now.max(self.spec.created));
-        let finite =
-            self.plan.placements.iter().filter(|one| one.wanted == Wanted::Run && runs_to_completion(spec, one.revision));
+        let finite = self.placements.iter().filter(|one| one.wanted == Wanted::Run && runs_to_completion(spec, one.revision));
         for one in finite.filter(|one| view.observe(one) == ObservedState::Completed && !spec.awaits_start(one)) {
             if !is_completed(&self.plan, one.slot, one.revision) && !self.is_on_trial(view, groups, one) {
                 let at = self.plan.completed.partition_point(|done| done.slot <= one.slot);
@@ -34,7 +33,7 @@ impl Draft<'_> {
     /// Forgets the completed slots whose number is above the job's instance count. A slot stays listed while its instance exists,
     /// so that the instance reserves no capacity. Call this after all other changes.
     pub fn prune_completions(&mut self) {
-        let JobPlan { placements, completed, .. } = &mut self.plan;
+        let (placements, completed) = (&self.placements, &mut self.plan.completed);
         let surplus: HashSet<_> =
             placements.iter().filter(|one| one.slot > self.spec.count).map(|one| (one.slot, one.revision)).collect();
         let is_there = |done: &Completed| surplus.contains(&(done.slot, done.revision));

@@ -18,9 +18,9 @@ impl Draft<'_> {
     pub(super) fn update_homes(&mut self, view: &ClusterView<'_>) {
         let spec = self.spec;
         self.plan.homes.retain(|home| view.index(&home.server).is_some() && is_data_current(spec, home.slot, home.since));
-        let stateful = revisions_with_data(view, spec, &self.plan);
+        let stateful = revisions_with_data(view, spec, self.placements.iter().map(|one| one.revision).collect());
         for placement in
-            self.plan.placements.iter().filter(|one| stateful.contains(&one.revision) && may_have_written(view, spec, one))
+            self.placements.iter().filter(|one| stateful.contains(&one.revision) && may_have_written(view, spec, one))
         {
             if let Err(at) = self.plan.homes.binary_search_by_key(&placement.slot, |home| home.slot) {
                 let home = Home { slot: placement.slot, server: placement.server.clone(), since: placement.placed };
@@ -31,7 +31,7 @@ impl Draft<'_> {
 
     /// Returns the positions of the servers that have the slot's data.
     pub(super) fn homes(&self, view: &ClusterView<'_>, slot: u32) -> Vec<usize> {
-        homes(view, Job { spec: self.spec, plan: &self.plan }, slot)
+        homes(view, self.job(), slot)
     }
 }
 
@@ -43,9 +43,7 @@ pub(super) fn initial_plan(view: &ClusterView<'_>, spec: &JobSpec) -> JobPlan {
 }
 
 /// Returns those revisions of a job's instances whose template keeps data on the server.
-fn revisions_with_data(view: &ClusterView<'_>, spec: &JobSpec, plan: &JobPlan) -> BTreeSet<u32> {
-    let mut revisions = BTreeSet::new();
-    revisions.extend(plan.placements.iter().map(|placement| placement.revision));
+fn revisions_with_data(view: &ClusterView<'_>, spec: &JobSpec, mut revisions: BTreeSet<u32>) -> BTreeSet<u32> {
     revisions.retain(|revision| template_of(spec, *revision).is_some_and(|template| locality::has_data(view.state, template)));
     revisions
 }
@@ -82,7 +80,7 @@ fn may_have_written(view: &ClusterView<'_>, spec: &JobSpec, placement: &Placemen
 /// Whether the plan records the location of the data of every instance that has any.
 pub(super) fn are_recorded(view: &ClusterView<'_>, spec: &JobSpec, plan: &JobPlan) -> bool {
     let noted = |one: &Placement| plan.homes.binary_search_by_key(&one.slot, |home| home.slot).is_ok();
-    let stateful = revisions_with_data(view, spec, plan);
+    let stateful = revisions_with_data(view, spec, plan.placements.iter().map(|one| one.revision).collect());
     plan.placements.iter().all(|one| !stateful.contains(&one.revision) || noted(one) || !may_have_written(view, spec, one))
 }
 

@@ -16,7 +16,7 @@ impl Draft<'_> {
     pub(super) fn update_hold(&mut self, view: &ClusterView<'_>) {
         let (revision, was_held) = (self.spec.revision, self.plan.hold.take().is_some());
         let has_started = self.plan.rollout.as_ref().map_or(revision == 1, |rollout| rollout.to == revision);
-        if has_started || self.wanted.count() == 0 || (!was_held && self.plan.placements.is_empty()) {
+        if has_started || self.wanted.count() == 0 || (!was_held && self.placements.is_empty()) {
             return;
         }
         let Some(from) = self.previous_target() else { return };

@@ -3,7 +3,7 @@
 //! An old instance is stopped here if the job can spare it, and its slot is filled once it is gone. Otherwise its replacement starts
 //! beside it, as far as the surge allows. Instances that are draining or stopping do not count towards the surge.
 
-use super::{Cause, Draft, Need, availability::has_min_ready, slot::UpgradePhase};
+use super::{Cause, Draft, Need, availability::has_min_ready, open_slots::End, slot::UpgradePhase};
 use crate::{
     planner::cluster_view::{ClusterView, ObservedState},
     workload::template::{is_completed, template_of},
@@ -47,13 +47,14 @@ impl Draft<'_> {
             self.plan.kept_revision = None;
             return;
         }
-        let kept = self.plan.placements.iter().filter(|one| one.wanted == Wanted::Run && one.slot <= last);
-        let revision = self.plan.kept_revision.into_iter().chain(kept.map(|one| one.revision)).find(|revision| {
+        let kept = self.placements.iter().filter(|one| one.wanted == Wanted::Run && one.slot <= last);
+        let is_usable = |revision: &u32| {
             *revision != self.target
                 && self.abandoned_revision() != Some(*revision)
                 && template_of(self.spec, *revision).is_some()
-        });
-        self.plan.kept_revision = revision;
+        };
+        let oldest = kept.filter(|one| is_usable(&one.revision)).min_by_key(|one| (one.placed, one.id));
+        self.plan.kept_revision = self.plan.kept_revision.filter(is_usable).or(oldest.map(|one| one.revision));
     }
 
     /// Returns the revision that a slot is meant to run.
@@ -77,13 +78,12 @@ impl Draft<'_> {
         !(has_data || self.spec.update.is_exclusive() || self.has_fixed_address() || self.replaces_on_host_network())
     }
 
-    /// Returns the wanted slots that have neither an available instance nor completed.
+    /// Returns the open, wanted slots that have neither an available instance nor completed.
     fn unavailable_slots(&self, view: &ClusterView<'_>) -> BTreeSet<u32> {
-        let ready =
-            self.plan.placements.iter().filter(|one| one.wanted == Wanted::Run && view.observe(one) == ObservedState::Serving);
+        let ready = self.placements.iter().filter(|one| one.wanted == Wanted::Run && view.observe(one) == ObservedState::Serving);
         let available: HashSet<u32> = ready.filter(|one| has_min_ready(self.spec, &self.plan, one)).map(|one| one.slot).collect();
         let is_done = |slot: u32| is_completed(&self.plan, slot, self.revision_of_slot(slot));
-        self.wanted.iter().filter(|slot| !available.contains(slot) && !is_done(*slot)).collect()
+        self.open_wanted().filter(|slot| !available.contains(slot) && !is_done(*slot)).collect()
     }
 
     /// Continues a finished upgrade if it has further instances to replace, as when the partition is lowered.
@@ -101,7 +101,7 @@ impl Draft<'_> {
             return true;
         };
         let due = rollout.last_batch.after(self.spec.update.interval);
-        let has_begun = self.plan.placements.iter().any(|one| one.revision == self.target);
+        let has_begun = self.placements.iter().any(|one| one.revision == self.target);
         if has_begun && view.now < due {
             self.wake_at(due);
             return false;
@@ -111,26 +111,33 @@ impl Draft<'_> {
 
     /// Stops the instances that the job can spare, and drops the replacements that would exceed its surge.
     pub(super) fn apply_limits(&mut self, view: &ClusterView<'_>) {
-        let mut replacements: Vec<Need> = self.needs.extract_if(.., |need| !need.cause.is_vacancy()).collect();
         let is_old = |one: &Placement| one.wanted == Wanted::Run && one.revision != self.target;
-        if self.spec.update.recreate && !self.is_paused() && self.plan.placements.iter().any(is_old) {
+        if self.spec.update.recreate && !self.is_paused() && self.placements.iter().any(is_old) {
+            self.needs.retain(|need| need.cause.is_vacancy());
             self.mark_batch(view.now);
             return self.retire_where(view, |draft, one| one.revision != draft.target);
         }
         let may_upgrade = self.may_upgrade(view);
+        let limits = self.spec.update.limits(self.wanted.count(), self.spec.placement.global);
+        let down = self.sum_of_closed(|class| usize::from(class.is_wanted && class.running().all(|one| !one.is_serving)));
+        let mut surge = self.sum_of_closed(|class| class.running().skip(1).count());
+        if may_upgrade {
+            let most = limits.unavailable.max(1).saturating_sub(down).saturating_add(limits.surge.saturating_sub(surge));
+            self.open_outdated(most, End::Highest);
+        }
+        let mut replacements: Vec<Need> = self.needs.extract_if(.., |need| !need.cause.is_vacancy()).collect();
         replacements.retain(|need| may_upgrade || need.cause != Cause::Outdated);
         replacements.sort_by_key(|need| Reverse(need.slot));
-        let limits = self.spec.update.limits(self.wanted.count(), self.spec.placement.global);
-        let (mut unavailable, mut surge, mut by_slot) = (self.unavailable_slots(view), 0, HashMap::new());
-        for (at, one) in self.plan.placements.iter().enumerate().filter(|(_, one)| one.wanted == Wanted::Run) {
+        let (mut unavailable, mut by_slot) = (self.unavailable_slots(view), HashMap::new());
+        for (at, one) in self.placements.iter().enumerate().filter(|(_, one)| one.wanted == Wanted::Run) {
             surge += u32::from(by_slot.insert(one.slot, at).is_some());
         }
         for need in replacements {
             let Some(&at) = by_slot.get(&need.slot) else { continue };
-            let old = &self.plan.placements[at];
+            let old = &self.placements[at];
             let is_reported = view.is_up(&old.server) && view.server(&old.server).is_some_and(|server| server.report.is_some());
             let may_overlap = self.may_overlap(view, need.slot);
-            let can_spare = unavailable.len() < limits.unavailable.max(u32::from(!may_overlap)) as usize;
+            let can_spare = unavailable.len() < limits.unavailable.max(u32::from(!may_overlap)).saturating_sub(down) as usize;
             if matches!(need.cause, Cause::Moved(_)) && self.homes(view, need.slot) == view.index(&old.server).as_slice() {
                 // The instance could start nowhere else, so it keeps running. An upgrade fails when it finds no room.
                 self.needs.push(need);
@@ -147,7 +154,7 @@ impl Draft<'_> {
     }
 
     fn stop_for_replacement(&mut self, view: &ClusterView<'_>, at: usize, need: &Need) {
-        let old = &mut self.plan.placements[at];
+        let old = &mut self.placements[at];
         old.wanted = view.retire(old).unwrap_or(Wanted::Stop);
         self.notes.push((EventReason::Replaced, format!("{}/{} stops before its replacement starts", self.name, need.slot)));
         match need.cause {
@@ -163,7 +170,7 @@ impl Draft<'_> {
         }
         let (rules, stopping) = (&self.spec.update, self.terminating_slots());
         let next = self.unavailable_slots(view).first().copied().filter(|_| rules.ordered).unwrap_or(u32::MAX);
-        let revisions: BTreeSet<u32> = self.plan.placements.iter().map(|one| one.revision).collect();
+        let revisions: BTreeSet<u32> = self.placements.iter().map(|one| one.revision).collect();
         let mut unconfirmed = self.unconfirmed_stops(view);
         for mut need in std::mem::take(&mut self.needs) {
             if let Some(server) = unconfirmed.remove(&need.slot) {
@@ -190,7 +197,7 @@ impl Draft<'_> {
         if !self.spec.update.is_exclusive() || self.spec.is_task() || self.is_fenced(view) {
             return HashMap::new();
         }
-        let draining = self.plan.placements.iter().filter(|one| one.wanted == Wanted::Drain && self.wanted.contains(one.slot));
+        let draining = self.placements.iter().filter(|one| one.wanted == Wanted::Drain && self.wanted.contains(one.slot));
         draining.filter(|one| view.observe(one) == ObservedState::Lost).map(|one| (one.slot, one.server.clone())).collect()
     }
 
@@ -209,7 +216,7 @@ impl Draft<'_> {
             return Vec::new();
         }
         let is_surplus = |one: &Placement| !self.wanted.contains(one.slot) && !view.is_gone(one, Wanted::Stop);
-        let surplus: Vec<_> = self.plan.placements.iter().enumerate().filter(|(_, one)| is_surplus(one)).collect();
+        let surplus: Vec<_> = self.placements.iter().enumerate().filter(|(_, one)| is_surplus(one)).collect();
         let highest = surplus.iter().map(|(_, one)| one.slot).max();
         surplus.into_iter().filter(|(_, one)| Some(one.slot) != highest).map(|(at, _)| at).collect()
     }

@@ -3,6 +3,8 @@
 
 mod addresses;
 mod availability;
+mod backlog;
+mod classes;
 mod completion;
 mod data_homes;
 mod group;
@@ -10,22 +12,26 @@ mod hold;
 mod limits;
 mod moves;
 mod notes;
+mod open_slots;
 mod persistent;
 mod place;
 mod project_server;
 mod rollout;
 mod slot;
+mod steady;
 mod stop_first;
 mod task;
 mod unplaced;
 mod waiting;
 
 pub use availability::is_available;
+pub(crate) use classes::classify;
 pub(crate) use group::Groups;
 pub(crate) use moves::move_obstacle;
 pub(crate) use place::{count_slots, place, scheduling_request};
 pub(crate) use rollout::{failure_message, healthy_deadline};
 pub(crate) use slot::eviction_reason;
+pub(crate) use steady::are_instances_steady;
 pub(crate) use unplaced::{explain_unplaced, explain_waiting};
 pub(crate) use waiting::abridge_waiting;
 
@@ -35,16 +41,16 @@ use crate::{
     workload::{
         slots::Slots,
         start_order,
-        template::{effective_revision, is_completed, is_rollout_finished, template_of},
+        template::{effective_revision, template_of},
     },
 };
 use api::{
-    Name, Span, Timestamp,
-    cluster::event::EventReason,
+    ClusterState, Name, Span, Timestamp,
+    cluster::{event::EventReason, slot_classes::SlotClasses},
     plan::{JobPlan, Placement, SlotFailures, WaitReason, Waiting, Wanted, retry_delay},
     spec::JobSpec,
 };
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 /// A slot's failure count is reset once its instance is ready and at least this old. If the slot's instances always fail before
 /// this age, they count as repeated failures, even if each was briefly ready.
@@ -58,7 +64,14 @@ const MAX_RECONCILE_ROUNDS: usize = 8;
 pub(crate) struct Draft<'a> {
     pub name: &'a Name,
     pub spec: &'a JobSpec,
+    /// The whole plan. Its placements follow `placements` at each call of `update_plan`.
     pub plan: JobPlan,
+    /// The slots that this pass examines.
+    open: BTreeSet<u32>,
+    /// The placements of the open slots, in the order of their ids.
+    placements: Vec<Placement>,
+    /// The classes of the other slots.
+    closed: SlotClasses,
     /// The revision that instances should run.
     pub target: u32,
     /// The slots that should have an instance.
@@ -87,6 +100,13 @@ pub(crate) struct Draft<'a> {
 pub(crate) struct Job<'a> {
     pub spec: &'a JobSpec,
     pub plan: &'a JobPlan,
+}
+
+impl<'a> Job<'a> {
+    /// Returns a job of the state, if it has a plan.
+    fn stored(state: &'a ClusterState, name: &Name) -> Option<Self> {
+        Some(Self { spec: state.jobs.get(name)?, plan: state.job_plans.get(name)? })
+    }
 }
 
 /// The read-only cluster data that is needed to search for a placement.
@@ -126,10 +146,10 @@ pub(crate) enum Cause {
 impl<'a> Draft<'a> {
     /// Creates the working copy of the job's plan, and applies every change that needs no new placement. Returns `None` if there
     /// is nothing to change.
-    pub fn prepare(view: &ClusterView<'_>, groups: &Groups, spec: &'a JobSpec, plan: Option<&JobPlan>) -> Option<Self> {
-        let wanted = Slots::of(view.state, spec);
+    pub fn prepare(view: &ClusterView<'_>, groups: &Groups, spec: &'a JobSpec, classes: Option<&SlotClasses>) -> Option<Self> {
+        let plan = view.state.job_plans.get(&spec.name).map(AsRef::as_ref);
         let has_moves = moves::requested(view.state, &spec.name).next().is_some();
-        if !has_moves && plan.is_some_and(|plan| is_steady(view, groups, Job { spec, plan }, &wanted)) {
+        if !has_moves && plan.is_some_and(|plan| steady::is_steady(view, groups, Job { spec, plan }, classes)) {
             return None;
         }
         let stored = plan;
@@ -138,8 +158,11 @@ impl<'a> Draft<'a> {
             name: &spec.name,
             spec,
             target: spec.revision,
-            wanted,
+            wanted: Slots::of(view.state, spec),
             plan,
+            open: BTreeSet::new(),
+            placements: Vec::new(),
+            closed: SlotClasses::default(),
             needs: Vec::new(),
             slots: slot::SlotSummary::default(),
             unplaced: Vec::new(),
@@ -150,8 +173,13 @@ impl<'a> Draft<'a> {
             failed_servers: HashMap::new(),
             moves: Vec::new(),
         };
+        draft.open_first(view, classes);
         draft.reconcile(view, groups);
         Some(draft).filter(|draft| has_moves || !draft.is_settled_schedule(stored))
+    }
+
+    fn job(&self) -> Job<'_> {
+        Job { spec: self.spec, plan: &self.plan }
     }
 
     /// Whether the job only starts scheduled runs, and its unchanged plan has nothing that depends on servers or on the time.
@@ -182,13 +210,15 @@ impl<'a> Draft<'a> {
         self.needs.clear();
         self.unplaced.clear();
         self.started = 0;
+        self.open_slots(self.closed.samples());
         self.discard_predecessor();
         self.stop_drained(view);
         self.update_homes(view);
         self.retire_where(view, |draft, one| draft.spec.replaced.contains(&one.id));
         self.update_hold(view);
         if self.spec.is_task() || self.plan.hold.as_ref().is_some_and(|hold| self.spec.is_task_at(hold.from)) {
-            return self.reconcile_task(view, groups);
+            self.reconcile_task(view, groups);
+            return self.update_plan();
         }
         if self.plan.hold.is_none() {
             self.leave_task();
@@ -197,6 +227,7 @@ impl<'a> Draft<'a> {
         }
         self.check_rollout(view);
         self.target = self.update_held_revision().unwrap_or_else(|| effective_revision(self.spec, Some(&self.plan)));
+        self.open_changing_classes();
         self.record_kept_revision();
         self.update_moves(view, groups);
         self.switch_power(view);
@@ -207,12 +238,14 @@ impl<'a> Draft<'a> {
         self.record_ready(view);
         self.record_first_available(view);
         self.slots = self.evaluate_slots(view, groups);
+        self.update_plan();
         self.reopen_rollout(view);
         self.pace_rollout(view);
         self.apply_backoff(view);
         self.apply_start_order(view);
         self.delay_starts(view);
         self.plan.last_failure.take_if(|_| self.plan.failures.is_empty());
+        self.update_plan();
     }
 
     /// Requests another planning pass no later than `at`.
@@ -224,7 +257,7 @@ impl<'a> Draft<'a> {
     /// from scratch.
     fn discard_predecessor(&mut self) {
         let created = self.spec.created;
-        for placement in &mut self.plan.placements {
+        for placement in &mut self.placements {
             if !placement.belongs_to(created) && placement.wanted == Wanted::Run {
                 placement.wanted = Wanted::Stop;
             }
@@ -235,7 +268,7 @@ impl<'a> Draft<'a> {
 
     /// Stops the draining instances whose process has exited.
     fn stop_drained(&mut self, view: &ClusterView<'_>) {
-        for placement in &mut self.plan.placements {
+        for placement in &mut self.placements {
             if placement.wanted == Wanted::Drain
                 && matches!(view.observe(placement), ObservedState::Ended | ObservedState::Completed)
             {
@@ -251,7 +284,7 @@ impl<'a> Draft<'a> {
         let unconfirmed = self.unconfirmed_stops(view);
         let former = &mut self.failed_servers;
         let mut wake = None;
-        self.plan.placements.retain(|placement| {
+        self.placements.retain(|placement| {
             if placement.wanted == Wanted::Run {
                 return view.server(&placement.server).is_some();
             }
@@ -278,9 +311,9 @@ impl<'a> Draft<'a> {
     fn stop_exited(&mut self, view: &ClusterView<'_>) {
         let abandoned = self.abandoned_revision();
         let is_kept = |one: &&Placement| self.keeps_ended(view, one);
-        let kept: HashSet<_> = self.plan.placements.iter().filter(is_kept).map(|one| one.id).collect();
+        let kept: HashSet<_> = self.placements.iter().filter(is_kept).map(|one| one.id).collect();
         let mut failed = Vec::new();
-        for placement in self.plan.placements.iter_mut().filter(|placement| placement.wanted == Wanted::Run) {
+        for placement in self.placements.iter_mut().filter(|placement| placement.wanted == Wanted::Run) {
             let observed = view.observe(placement);
             if abandoned == Some(placement.revision) && !matches!(observed, ObservedState::Serving | ObservedState::Completed) {
                 placement.wanted = Wanted::Stop;
@@ -316,8 +349,7 @@ impl<'a> Draft<'a> {
         if self.plan.failures.is_empty() {
             return;
         }
-        let serving =
-            self.plan.placements.iter().filter(|p| p.wanted == Wanted::Run && view.observe(p) == ObservedState::Serving);
+        let serving = self.placements.iter().filter(|p| p.wanted == Wanted::Run && view.observe(p) == ObservedState::Serving);
         let since: HashMap<u32, Timestamp> = serving.map(|placement| (placement.slot, placement.placed)).collect();
         let mut wake = None;
         self.plan.failures.retain(|failures| match since.get(&failures.slot).map(|placed| placed.after(FAILURE_RESET_AGE)) {
@@ -367,7 +399,7 @@ impl<'a> Draft<'a> {
         // Only the first instances of a revision wait for the rollouts of a stack. Replacements need the conditions alone.
         let is_first = self.target == self.spec.revision
             && self.plan.failures.is_empty()
-            && self.plan.placements.iter().all(|one| one.revision != self.target);
+            && self.placements.iter().all(|one| one.revision != self.target);
         let awaited = if is_first { start_order::awaited_by_revision(view, self.spec) } else { None };
         let (after, reason) = match awaited.or_else(|| start_order::awaited_by_replacement(view, template)) {
             Some(after) => (after.name.clone(), start_order::waiting_reason(view, after)),
@@ -390,7 +422,7 @@ impl<'a> Draft<'a> {
 
     /// Returns the slots that have a draining or stopping instance.
     pub(crate) fn terminating_slots(&self) -> HashSet<u32> {
-        self.plan.placements.iter().filter(|placement| placement.wanted != Wanted::Run).map(|placement| placement.slot).collect()
+        self.placements.iter().filter(|placement| placement.wanted != Wanted::Run).map(|placement| placement.slot).collect()
     }
 }
 
@@ -403,47 +435,4 @@ pub(crate) fn backoff_status(spec: &JobSpec, failures: &SlotFailures) -> Waiting
     let own = spec.retry_pause(failures.count).map(|pause| format!("failed: tried again after a pause of {pause}"));
     let reason = own.map_or(WaitReason::BackOff(failures.count), WaitReason::Text);
     Waiting { slot: failures.slot, reasons: reason.into(), after: None, paused: true }
-}
-
-/// Whether the job needs no change, so that planning can skip it. It is safe to return `false` when in doubt, because
-/// [`Draft::reconcile`] then runs and changes nothing.
-fn is_steady(view: &ClusterView<'_>, groups: &Groups, Job { spec, plan }: Job<'_>, wanted: &Slots) -> bool {
-    if spec.is_task() || plan.task.is_some() || plan.hold.is_some() {
-        return spec.run.is_some()
-            && plan.task.as_ref().is_some_and(|task| task.ended.is_some())
-            && plan.placements.iter().all(|one| wanted.contains(one.slot) && task::is_kept(view, groups, spec, one));
-    }
-    plan.placements.len() == wanted.count() as usize
-        && !availability::lacks_first_available(spec, plan)
-        && are_instances_steady(view, groups, Job { spec, plan }, wanted)
-}
-
-/// Whether nothing waits, and each instance is alone in a wanted slot and can stay as it is. Slots may lack an instance.
-pub(crate) fn are_instances_steady(view: &ClusterView<'_>, groups: &Groups, Job { spec, plan }: Job<'_>, wanted: &Slots) -> bool {
-    let quiet = plan.waiting.is_empty() && plan.failures.is_empty() && plan.task.is_none() && plan.hold.is_none();
-    let target = effective_revision(spec, Some(plan));
-    if !quiet || !is_rollout_finished(spec, plan) || !data_homes::are_recorded(view, spec, plan) {
-        return false;
-    }
-    if spec.update.min_ready.0 == 0 && !plan.ready.is_empty() {
-        return false;
-    }
-    let mut seen = vec![false; wanted.highest() as usize];
-    plan.placements.iter().all(|placement| {
-        let slot = (placement.slot as usize).wrapping_sub(1);
-        let first = seen.get_mut(slot).is_some_and(|seen| !std::mem::replace(seen, true));
-        first
-            && wanted.contains(placement.slot)
-            && placement.wanted == Wanted::Run
-            && (placement.revision == target || spec.update.keeps(placement.slot))
-            && !spec.replaced.contains(&placement.id)
-            && !spec.awaits_start(placement)
-            && placement.belongs_to(spec.created)
-            && match view.observe(placement) {
-                ObservedState::Serving => availability::has_min_ready(spec, plan, placement),
-                ObservedState::Completed => is_completed(plan, placement.slot, target),
-                _ => false,
-            }
-            && eviction_reason(view, groups, spec, placement).is_none()
-    })
 }

@@ -55,7 +55,7 @@ pub(crate) fn move_obstacle(view: &ClusterView<'_>, groups: &Groups, job: Job<'_
             && one.revision == effective_revision(spec, Some(plan))
             && matches!(view.observe(one), ObservedState::Serving | ObservedState::Pending)
     };
-    let Some(old) = plan.placements.iter().find(|one| one.id == asked.instance).filter(is_sound) else {
+    let Some(old) = plan.placements.in_slot(asked.slot).iter().find(|one| one.id == asked.instance).filter(is_sound) else {
         return Some(format!("{}/{} had to be replaced meanwhile", asked.job, asked.slot));
     };
     match view.server(&asked.to) {
@@ -70,7 +70,10 @@ pub(crate) fn move_obstacle(view: &ClusterView<'_>, groups: &Groups, job: Job<'_
 impl Draft<'_> {
     /// Selects the requested moves that still apply.
     pub(super) fn update_moves(&mut self, view: &ClusterView<'_>, groups: &Groups) {
-        let job = Job { spec: self.spec, plan: &self.plan };
+        if requested(view.state, self.name).next().is_some() {
+            self.update_plan();
+        }
+        let job = self.job();
         let open = requested(view.state, self.name).filter(|asked| move_obstacle(view, groups, job, asked).is_none());
         let active = |asked: &InstanceMove| {
             Some(ActiveMove { slot: asked.slot, instance: asked.instance, target: view.index(&asked.to)? })
@@ -87,7 +90,7 @@ impl Draft<'_> {
                 && view.observe(old) == ObservedState::Serving
                 && eviction_reason(view, groups, self.spec, old).is_none()
         };
-        self.move_of(new.slot).is_some_and(|moving| moving.is_replacement(new)) || self.plan.placements.iter().any(holds_slot)
+        self.move_of(new.slot).is_some_and(|moving| moving.is_replacement(new)) || self.placements.iter().any(holds_slot)
     }
 
     /// Returns the move of a slot's instance, if it has one.

@@ -35,7 +35,7 @@ impl Draft<'_> {
             phase => phase == Some(Phase::Exited),
         };
         let is_older = |other: &Placement| other.slot == one.slot && other.wanted == Wanted::Run && other.id < one.id;
-        is_final && !self.plan.placements.iter().any(is_older)
+        is_final && !self.placements.iter().any(is_older)
     }
 
     /// Returns the positions of the instances that a stopped job keeps.
@@ -49,7 +49,7 @@ impl Draft<'_> {
                 && (one.slot <= spec.count || spec.placement.global)
                 && eviction_reason(view, groups, spec, one).is_none()
         };
-        self.plan.placements.iter().enumerate().filter(|(_, one)| stays(one)).map(|(at, _)| at).collect()
+        self.placements.iter().enumerate().filter(|(_, one)| stays(one)).map(|(at, _)| at).collect()
     }
 
     /// Orders the stops and starts whose turn has come.
@@ -64,7 +64,7 @@ impl Draft<'_> {
     fn power_off(&mut self, view: &ClusterView<'_>) {
         let spec = self.spec;
         let is_needed = LazyCell::new(|| power::has_stopping_dependant(view.state, spec));
-        for one in self.plan.placements.iter_mut().filter(|one| one.wanted == Wanted::Run && !one.power.off) {
+        for one in self.placements.iter_mut().filter(|one| one.wanted == Wanted::Run && !one.power.off) {
             one.power.off = power::grace(spec, one) == Some(Span(0)) || !*is_needed;
         }
     }
@@ -75,7 +75,7 @@ impl Draft<'_> {
         // An instance of another revision is about to be replaced, and must not run its old program first.
         let revision = if self.plan.hold.is_some() { spec.revision } else { self.target };
         let awaited = LazyCell::new(|| start_order::awaited_by_start(view, spec));
-        for one in self.plan.placements.iter_mut().filter(|one| one.revision == revision && spec.awaits_start(one)) {
+        for one in self.placements.iter_mut().filter(|one| one.revision == revision && spec.awaits_start(one)) {
             self.plan.completed.retain(|done| (done.slot, done.revision) != (one.slot, one.revision));
             let may_run = power::may_run(view.state, one);
             // A restart of a running instance does not wait for a dependency that is failing.

@@ -19,7 +19,7 @@ use crate::{
 };
 use api::{
     cluster::event::EventReason,
-    plan::{JobPlan, Placement, PlacementReason, RolloutState, ServerChoice, Wanted},
+    plan::{Placement, PlacementReason, RolloutState, ServerChoice, Wanted},
     spec::{ClaimedVolumes, JobSpec, Strategy},
 };
 use std::collections::{HashMap, HashSet};
@@ -39,7 +39,7 @@ struct Placer<'w, 'f> {
     capacity_pending: bool,
     /// The slots that were moved off a lost server in this pass.
     rescheduled: HashSet<u32>,
-    /// The positions in the plan of the placements to remove immediately.
+    /// The positions in the draft of the placements to remove immediately.
     gone: HashSet<usize>,
     placed: Vec<(u32, usize, Cause)>,
     /// The slots that already count as being replaced, because their old instances are terminating.
@@ -53,7 +53,7 @@ struct Placer<'w, 'f> {
 /// An existing instance of a slot that needs a new one.
 #[derive(Clone, Copy)]
 struct ExistingInstance {
-    /// The instance's position in the plan's placements.
+    /// The instance's position in the draft's placements.
     at: usize,
     /// The position of the instance's server in `Fleet::hosts`.
     server: usize,
@@ -79,8 +79,8 @@ fn place_target<'f>(draft: &mut Draft<'_>, view: &ClusterView<'f>, fleet: &mut F
     needs.sort_by_key(|need| matches!(need.cause, Cause::Outdated | Cause::Rebalanced(_)));
     groups.choose_anchor(view, fleet, draft.spec);
     let request = scheduling_request(PlacementInputs { view, fleet, groups }, draft.spec, draft.target);
-    let counts = count_slots(view, Job { spec: draft.spec, plan: &draft.plan });
-    draft.plan.placements.reserve(needs.len());
+    let counts = draft.slot_counts(view);
+    draft.placements.reserve(needs.len());
     let search = Search::new(fleet, &request, &counts);
     let mut work = Placer {
         spec: draft.spec,
@@ -90,8 +90,8 @@ fn place_target<'f>(draft: &mut Draft<'_>, view: &ClusterView<'f>, fleet: &mut F
         request,
         slot_counts: counts,
         search,
-        existing: existing_instances(view, &draft.plan, &needs),
-        capacity_pending: draft.plan.placements.iter().any(|placement| placement.wanted != Wanted::Run),
+        existing: existing_instances(view, &draft.placements, &needs),
+        capacity_pending: draft.placements.iter().any(|placement| placement.wanted != Wanted::Run),
         rescheduled: HashSet::new(),
         gone: HashSet::new(),
         placed: Vec::new(),
@@ -133,10 +133,19 @@ pub(crate) fn scheduling_request<'r>(inputs: PlacementInputs<'_, 'r>, spec: &'r 
 
 /// Counts the job's slots on each server. A slot counts where it has an instance that should run, or where it will return because
 /// its volumes are there.
-pub(crate) fn count_slots(view: &ClusterView<'_>, Job { spec, plan }: Job<'_>) -> SlotCounts {
+pub(crate) fn count_slots(view: &ClusterView<'_>, job: Job<'_>) -> SlotCounts {
+    count_slots_of(view, job, &mut job.plan.placements.iter())
+}
+
+/// Like [`count_slots`], for some of the job's placements.
+pub(super) fn count_slots_of(
+    view: &ClusterView<'_>,
+    Job { spec, plan }: Job<'_>,
+    some: &mut dyn Iterator<Item = &Placement>,
+) -> SlotCounts {
     let mut counts = SlotCounts::default();
     let mut seen = HashSet::new();
-    for placement in plan.placements.iter().filter(|placement| placement.wanted == Wanted::Run) {
+    for placement in some.filter(|placement| placement.wanted == Wanted::Run) {
         if let Some(server) = view.index(&placement.server).filter(|server| seen.insert((placement.slot, *server))) {
             counts.add(server);
         }
@@ -149,9 +158,9 @@ pub(crate) fn count_slots(view: &ClusterView<'_>, Job { spec, plan }: Job<'_>) -
     counts
 }
 
-fn existing_instances(view: &ClusterView<'_>, plan: &JobPlan, needs: &[Need]) -> HashMap<u32, Vec<ExistingInstance>> {
+fn existing_instances(view: &ClusterView<'_>, placements: &[Placement], needs: &[Need]) -> HashMap<u32, Vec<ExistingInstance>> {
     let mut own: HashMap<u32, Vec<ExistingInstance>> = needs.iter().map(|need| (need.slot, Vec::new())).collect();
-    for (at, placement) in plan.placements.iter().enumerate().filter(|(_, placement)| placement.wanted == Wanted::Run) {
+    for (at, placement) in placements.iter().enumerate().filter(|(_, placement)| placement.wanted == Wanted::Run) {
         if let (Some(own), Some(server)) = (own.get_mut(&placement.slot), view.index(&placement.server))
             && view.observe(placement) != ObservedState::Lost
         {
@@ -265,7 +274,8 @@ impl Placer<'_, '_> {
         self.fleet.anti_affinity.add(draft.name, server);
         self.fleet.neighbours.add(self.view.state, draft.name, &placement, server);
         self.request.topology.record_placement(server);
-        draft.plan.placements.push(placement);
+        draft.open.insert(need.slot);
+        draft.placements.push(placement);
         draft.started += 1;
         let counted = matches!(need.cause, Cause::New | Cause::Failed) && self.in_progress.contains(&need.slot);
         self.started += u32::from(!counted);
@@ -339,11 +349,11 @@ impl Placer<'_, '_> {
 
     fn is_outdated(&self, draft: &Draft<'_>, slot: u32) -> bool {
         let own = self.existing.get(&slot).into_iter().flatten();
-        own.copied().any(|own| draft.plan.placements[own.at].revision != draft.target)
+        own.copied().any(|own| draft.placements[own.at].revision != draft.target)
     }
 
     fn fits_as_replacement(&mut self, draft: &Draft<'_>, ExistingInstance { at, server }: ExistingInstance, slot: &Slot) -> bool {
-        let room = template_of(draft.spec, draft.plan.placements[at].revision)
+        let room = template_of(draft.spec, draft.placements[at].revision)
             .map_or(Resources::default(), |old| Resources::reserved_by(old));
         let host = &mut self.fleet.hosts[server];
         let reserved = host.reserved;
@@ -364,8 +374,8 @@ impl Placer<'_, '_> {
         conflict: Conflict,
     ) {
         let data = conflict == Conflict::Data;
-        let drains = !data || draft.drains_before_stop(self.view, &draft.plan.placements[at]);
-        let placement = &mut draft.plan.placements[at];
+        let drains = !data || draft.drains_before_stop(self.view, &draft.placements[at]);
+        let placement = &mut draft.placements[at];
         match self.view.retire(placement).map(|wanted| if drains { wanted } else { Wanted::Stop }) {
             Some(wanted) => placement.wanted = wanted,
             None => {
@@ -412,12 +422,13 @@ impl Placer<'_, '_> {
 
     fn finish(self, draft: &mut Draft<'_>) {
         let mut at = 0;
-        draft.plan.placements.retain(|placement| {
+        draft.placements.retain(|placement| {
             let gone = self.gone.contains(&at);
             at += 1;
             let moved = self.rescheduled.contains(&placement.slot) && self.view.observe(placement) == ObservedState::Lost;
             !gone && !moved
         });
+        draft.update_plan();
         draft.notes.extend(notes(draft, self.view, self.placed).into_iter().map(|note| (EventReason::Placed, note)));
     }
 }

@@ -4,7 +4,7 @@
 //! the old instances keep running next to it. Each further batch starts as soon as the previous one is healthy, and at the end
 //! all new instances are monitored together. The upgrade fails if an instance that was healthy becomes unhealthy.
 
-use super::{Cause, Draft, slot::UpgradePhase};
+use super::{Cause, Draft, backlog, open_slots::End, slot::UpgradePhase};
 use crate::{
     planner::cluster_view::{ClusterView, ObservedState},
     workload::template::template_of,
@@ -38,7 +38,7 @@ impl Draft<'_> {
         if self.plan.rollout.as_ref().is_some_and(|rollout| rollout.to == to) {
             return;
         }
-        let running = || self.plan.placements.iter().filter(|placement| placement.wanted == Wanted::Run);
+        let running = || self.placements.iter().filter(|placement| placement.wanted == Wanted::Run);
         let to_replace = running().filter(|placement| placement.revision != to).map(|placement| placement.revision).max();
         let from = match &self.plan.rollout {
             Some(rollout) if rollout.state == RolloutState::Done => rollout.to,
@@ -89,6 +89,9 @@ impl Draft<'_> {
     /// Checks the new instances. The upgrade fails if one has exited, is not ready by its deadline, or is no longer healthy.
     pub(super) fn check_rollout(&mut self, view: &ClusterView<'_>) {
         self.track_pause(view.now);
+        if self.rollout_target().is_some() {
+            self.open_overdue(view.now, healthy_deadline(&self.spec.template));
+        }
         let Some(rollout) = self.plan.rollout.as_ref().filter(|rollout| rollout.state == RolloutState::Running) else { return };
         if let Some(verdict) = self.spec.guard_failure.as_ref().filter(|verdict| verdict.upgrade == rollout.started) {
             return self.fail_rollout(view, verdict.message.clone());
@@ -100,13 +103,15 @@ impl Draft<'_> {
             let counts = placement.revision == rollout.to && self.wanted.contains(placement.slot);
             placement.wanted == Wanted::Run && counts && heard
         };
-        let youngest = self.plan.placements.iter().filter(new).map(|placement| placement.placed).max();
+        let mut new: Vec<&Placement> = self.placements.iter().filter(new).collect();
+        new.sort_unstable_by_key(|placement| (placement.placed, placement.id));
+        let youngest = new.last().map(|placement| placement.placed);
         let is_tolerant = self.spec.template.restart_in_place && !self.spec.template.persistent;
         // An instance that restarts in place may be unready long after its start, so only a lack of progress fails the upgrade.
         let progress = youngest.max(Some(rollout.last_batch)).filter(|_| is_tolerant);
         let mut wake: Option<Timestamp> = None;
         let mut failure = None;
-        for placement in self.plan.placements.iter().filter(new) {
+        for placement in new {
             let is_crashing = self.spec.template.persistent && view.report(placement).is_some_and(keeps_crashing);
             let observed = if is_crashing { ObservedState::Ended } else { view.observe(placement) };
             if matches!(observed, ObservedState::Serving | ObservedState::Completed) {
@@ -115,7 +120,7 @@ impl Draft<'_> {
             if progress.is_some() && self.spec.paused && observed != ObservedState::Ended {
                 return;
             }
-            let due = progress.unwrap_or(placement.placed).after(healthy_deadline(&self.spec.template));
+            let due = backlog::due(view, placement, progress.unwrap_or(placement.placed), healthy_deadline(&self.spec.template));
             let relapsed = !is_tolerant
                 && rollout.healthy_since.is_some_and(|since| placement.placed < since)
                 && has_regressed(view, placement);
@@ -246,7 +251,7 @@ impl Draft<'_> {
     /// Marks the upgrade as failed and starts the rollback to the previous revision.
     pub(super) fn fail_rollout(&mut self, view: &ClusterView<'_>, mut message: String) {
         let Some(rollout) = &mut self.plan.rollout else { return };
-        let has_started = self.plan.placements.iter().any(|placement| placement.revision == rollout.to);
+        let has_started = self.placements.iter().any(|placement| placement.revision == rollout.to);
         if has_started && crate::storage::locality::has_volumes(view.state, &self.spec.template) {
             message.insert_str(message.find('\n').unwrap_or(message.len()), "; the data is not rolled back");
         }
@@ -275,6 +280,7 @@ impl Draft<'_> {
             Some(to) => self.next_batch(view, to, under_way),
             None => self.batch_size().saturating_sub(under_way),
         };
+        self.open_outdated(self.batch, End::Lowest);
         self.order_by_server(view);
         let mut left = self.batch;
         self.needs.retain(|need| {
@@ -301,7 +307,7 @@ impl Draft<'_> {
             return 0;
         }
         let due = rollout.last_batch.after(self.spec.update.interval);
-        let first = !self.plan.placements.iter().any(|placement| placement.revision == to);
+        let first = !self.placements.iter().any(|placement| placement.revision == to);
         let waits = !first && view.now < due && self.needs.iter().any(|need| need.cause == Cause::Outdated);
         if waits {
             self.wake_at(due);

@@ -14,7 +14,7 @@ use api::{
 
 /// An instance that should be running, on a server that is not lost.
 pub(super) struct LiveInstance {
-    /// The instance's position in the plan's placements.
+    /// The instance's position in the draft's placements.
     pub at: usize,
     pub observed: ObservedState,
     /// Whether the instance runs the revision that the job should run.
@@ -72,6 +72,17 @@ pub(super) struct SlotSummary {
     pub unhealthy: u32,
 }
 
+impl SlotSummary {
+    /// Counts `slots` slots in one state, each of which keeps `outdated` instances of other revisions.
+    pub fn add(&mut self, state: SlotState, outdated: usize, slots: u32) {
+        self.outdated += slots * u32::try_from(outdated).unwrap_or(1);
+        self.serving += slots * u32::from(matches!(state, SlotState::Ready | SlotState::Monitored | SlotState::MustMove));
+        self.monitored += slots * u32::from(state == SlotState::Monitored);
+        self.starting += slots * u32::from(state == SlotState::Starting);
+        self.unhealthy += slots * u32::from(state == SlotState::Unhealthy);
+    }
+}
+
 /// Evaluates one slot from its instances, which are ordered oldest first. Returns the slot's state and the instances to keep,
 /// starting with the one that determined the state. All others should be retired.
 pub(super) fn evaluate(live: &[LiveInstance], upgrade: UpgradePhase) -> (SlotState, Vec<&LiveInstance>) {
@@ -111,23 +122,22 @@ struct Evaluation<'a, 'f> {
     view: &'a ClusterView<'f>,
     groups: &'a Groups,
     slots: SlotSummary,
-    /// The positions in the plan of the instances to keep.
+    /// The positions in the draft of the instances to keep.
     retained: Vec<usize>,
 }
 
 impl Draft<'_> {
     /// Evaluates every slot. Retires the instances that are not needed, and records the slots that need a new one.
     pub(super) fn evaluate_slots(&mut self, view: &ClusterView<'_>, groups: &Groups) -> SlotSummary {
-        let mut order: Vec<usize> = (0..self.plan.placements.len()).collect();
-        order.retain(|at| self.plan.placements[*at].wanted == Wanted::Run);
-        order.sort_by_key(|at| (self.plan.placements[*at].slot, self.plan.placements[*at].id));
-        let mut judging = Evaluation { view, groups, slots: SlotSummary::default(), retained: self.surplus_to_keep(view) };
+        let mut order: Vec<usize> = (0..self.placements.len()).collect();
+        order.retain(|at| self.placements[*at].wanted == Wanted::Run);
+        order.sort_by_key(|at| (self.placements[*at].slot, self.placements[*at].id));
+        let mut judging = Evaluation { view, groups, slots: self.summary_of_closed(), retained: self.surplus_to_keep(view) };
         judging.retained.extend(self.stopped_to_keep(view, groups));
         let mut rest = order.as_slice();
-        let wanted = self.wanted.clone();
-        for slot in wanted.iter() {
-            rest = &rest[rest.iter().take_while(|at| self.plan.placements[**at].slot < slot).count()..];
-            let length = rest.iter().take_while(|at| self.plan.placements[**at].slot == slot).count();
+        for slot in Vec::from_iter(self.open_wanted()) {
+            rest = &rest[rest.iter().take_while(|at| self.placements[**at].slot < slot).count()..];
+            let length = rest.iter().take_while(|at| self.placements[**at].slot == slot).count();
             let (own, others) = rest.split_at(length);
             rest = others;
             self.evaluate_slot(&mut judging, slot, own);
@@ -146,21 +156,17 @@ impl Draft<'_> {
         let lost: Vec<usize> = live.extract_if(.., |one| one.observed == ObservedState::Lost).map(|one| one.at).collect();
         let (verdict, kept) = evaluate(&live, self.upgrade_phase());
         retained.extend(kept.iter().map(|one| one.at));
-        slots.outdated += u32::try_from(kept.iter().filter(|one| !one.current).count()).unwrap_or(u32::MAX);
-        slots.serving += u32::from(matches!(verdict, SlotState::Ready | SlotState::Monitored | SlotState::MustMove));
-        slots.monitored += u32::from(verdict == SlotState::Monitored);
-        slots.starting += u32::from(verdict == SlotState::Starting);
-        slots.unhealthy += u32::from(verdict == SlotState::Unhealthy);
+        slots.add(verdict, kept.iter().filter(|one| !one.current).count(), 1);
         let cause = match (verdict, kept.first()) {
             (SlotState::Ready | SlotState::Monitored | SlotState::Starting, _) => return,
             (SlotState::Unhealthy, _) => Cause::Unhealthy,
             (SlotState::Outdated, _) => Cause::Outdated,
             (SlotState::MustMove, Some(one)) => match self.move_of(slot) {
                 Some(moving) => Cause::Rebalanced(moving.target),
-                None => Cause::Moved(self.plan.placements[one.at].server.clone()),
+                None => Cause::Moved(self.placements[one.at].server.clone()),
             },
             (SlotState::MustMove | SlotState::Missing, _) => match lost.last() {
-                Some(at) => Cause::Lost(self.plan.placements[*at].server.clone()),
+                Some(at) => Cause::Lost(self.placements[*at].server.clone()),
                 None => Cause::New,
             },
         };
@@ -174,13 +180,13 @@ impl Draft<'_> {
     /// Whether to keep the instance of a slot that has run to completion. The instance is kept for its logs, unless it is
     /// outdated or has to leave its server.
     pub(super) fn should_keep_completed(&self, view: &ClusterView<'_>, groups: &Groups, at: usize) -> bool {
-        let one = &self.plan.placements[at];
+        let one = &self.placements[at];
         let there = matches!(view.observe(one), ObservedState::Completed | ObservedState::Lost);
         one.revision == self.target && there && eviction_reason(view, groups, self.spec, one).is_none()
     }
 
     fn live_instance(&self, view: &ClusterView<'_>, groups: &Groups, at: usize) -> LiveInstance {
-        let placement = &self.plan.placements[at];
+        let placement = &self.placements[at];
         let moving = self.move_of(placement.slot);
         let is_on_trial = moving.is_some_and(|moving| moving.is_replacement(placement));
         let stays = || {
@@ -206,16 +212,16 @@ impl Draft<'_> {
     }
 
     fn retire_others(&mut self, view: &ClusterView<'_>, retained: &[usize]) {
-        let mut stays = vec![false; self.plan.placements.len()];
+        let mut stays = vec![false; self.placements.len()];
         retained.iter().for_each(|at| stays[*at] = true);
-        let placements = std::mem::take(&mut self.plan.placements);
+        let placements = std::mem::take(&mut self.placements);
         let kept = placements.into_iter().enumerate().filter_map(|(at, mut placement)| {
             if placement.wanted == Wanted::Run && !stays[at] {
                 placement.wanted = view.retire(&placement)?;
             }
             Some(placement)
         });
-        self.plan.placements = kept.collect();
+        self.placements = kept.collect();
     }
 }
 

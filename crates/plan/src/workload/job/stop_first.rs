@@ -71,7 +71,7 @@ impl Draft<'_> {
         if !self.replaces_on_host_network() {
             return Vec::new();
         }
-        self.plan.placements.iter().filter_map(|placement| view.index(&placement.server)).collect()
+        self.placements.iter().filter_map(|placement| view.index(&placement.server)).collect()
     }
 
     /// Whether an instance with data is drained before it stops. An instance that receives no requests is not. Nor is a job's
@@ -93,7 +93,7 @@ impl Draft<'_> {
         if first.is_none_or(|need| self.plan.homes.is_empty() && self.homes(view, need.slot).is_empty()) {
             return;
         }
-        let placements = &self.plan.placements;
+        let placements = &self.placements;
         let mut lowest_slots: HashMap<&Name, u32> = HashMap::new();
         for placement in placements {
             let lowest = lowest_slots.entry(&placement.server).or_insert(placement.slot);

@@ -74,18 +74,18 @@ impl Draft<'_> {
     /// Stops what is left of a task when the job becomes one that keeps running.
     pub(super) fn leave_task(&mut self) {
         self.plan.task = None;
-        for one in self.plan.placements.iter_mut().filter(|one| self.spec.is_task_at(one.revision)) {
+        for one in self.placements.iter_mut().filter(|one| self.spec.is_task_at(one.revision)) {
             one.wanted = Wanted::Stop;
         }
     }
 
     /// Stops the instances that match. Those of a revision that was not a task are drained first.
     pub(super) fn retire_where(&mut self, view: &ClusterView<'_>, matches: impl Fn(&Self, &Placement) -> bool) {
-        for at in 0..self.plan.placements.len() {
-            let one = &self.plan.placements[at];
+        for at in 0..self.placements.len() {
+            let one = &self.placements[at];
             if one.wanted == Wanted::Run && matches(self, one) {
                 let drained = view.retire(one).filter(|_| !self.spec.is_task_at(one.revision));
-                self.plan.placements[at].wanted = drained.unwrap_or(Wanted::Stop);
+                self.placements[at].wanted = drained.unwrap_or(Wanted::Stop);
             }
         }
     }
@@ -93,7 +93,7 @@ impl Draft<'_> {
     /// Returns the instances whose slots have not completed.
     fn unfinished(&self) -> Vec<Placement> {
         let done = self.completed_slots();
-        self.plan.placements.iter().filter(|one| one.wanted == Wanted::Run && !done.contains(&one.slot)).cloned().collect()
+        self.placements.iter().filter(|one| one.wanted == Wanted::Run && !done.contains(&one.slot)).cloned().collect()
     }
 
     fn completed_slots(&self) -> HashSet<u32> {
@@ -184,7 +184,7 @@ impl Draft<'_> {
         if status.ended.take().is_some() {
             (status.started, status.exit_code) = (None, None);
         }
-        let newest = self.plan.placements.iter().filter(|one| one.revision == self.target).max_by_key(|one| one.id);
+        let newest = self.placements.iter().filter(|one| one.revision == self.target).max_by_key(|one| one.id);
         let server = newest.map(|one| one.server.clone());
         let is_waiting_for_server = status.lost_since.is_some();
         if self.wanted.count() == 0 && is_run && (self.spec.stopped || !is_waiting_for_server) {
@@ -234,13 +234,13 @@ impl Draft<'_> {
             }
         };
         let kept: HashSet<_> =
-            self.plan.placements.iter().enumerate().filter(|(at, one)| stays(*at, one)).map(|(_, one)| one.id).collect();
+            self.placements.iter().enumerate().filter(|(at, one)| stays(*at, one)).map(|(_, one)| one.id).collect();
         self.retire_where(view, |_, one| !kept.contains(&one.id));
     }
 
     /// Requests instances for the slots that have work left, as far as the task's parallelism allows.
     fn request_instances(&mut self, view: &ClusterView<'_>, status: &mut TaskStatus) {
-        if self.plan.placements.iter().any(|one| one.revision != self.target) {
+        if self.placements.iter().any(|one| one.revision != self.target) {
             return;
         }
         let (done, working) = (self.completed_slots(), self.unfinished());

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     planner::cluster_view::ClusterView,
-    schedule::{PlacementFailure, SchedulingContext, Slot, explain, fleet::Fleet},
+    schedule::{PlacementFailure, SchedulingContext, Slot, SlotCounts, explain, fleet::Fleet},
     storage::locality::slot_affinities,
     workload::template::{effective_revision, template_of},
 };
@@ -16,10 +16,10 @@ use api::{plan::Waiting, spec::ClaimedVolumes};
 /// Records why each unplaced slot fits on no server. Call it after all placement is done, so that the figures match the final
 /// plan.
 pub(crate) fn explain_waiting(draft: &mut Draft<'_>, view: &ClusterView<'_>, fleet: &Fleet<'_>, groups: &Groups) {
-    let mut common = None;
+    let (mut common, mut counts) = (None, None);
     for slot in std::mem::take(&mut draft.unplaced) {
-        let job = Job { spec: draft.spec, plan: &draft.plan };
-        let why = |slot| explain_unplaced(PlacementInputs { view, fleet, groups }, job, slot).reasons;
+        let counts = &*counts.get_or_insert_with(|| draft.slot_counts(view));
+        let why = |slot| explain_with(PlacementInputs { view, fleet, groups }, draft.job(), slot, counts).reasons;
         let own = !draft.homes(view, slot).is_empty() || draft.spec.claimed != ClaimedVolumes::default();
         let reasons = if own { why(slot) } else { common.get_or_insert_with(|| why(0)).clone() };
         draft.plan.waiting.push(Waiting { slot, reasons, after: None, paused: false });
@@ -28,15 +28,19 @@ pub(crate) fn explain_waiting(draft: &mut Draft<'_>, view: &ClusterView<'_>, fle
 }
 
 /// Explains why no server fits a new instance of this slot. Slot 0 stands for any slot that has no data yet.
-pub(crate) fn explain_unplaced(
+pub(crate) fn explain_unplaced(inputs: PlacementInputs<'_, '_>, job: Job<'_>, slot: u32) -> PlacementFailure {
+    explain_with(inputs, job, slot, &count_slots(inputs.view, job))
+}
+
+fn explain_with(
     PlacementInputs { view, fleet, groups }: PlacementInputs<'_, '_>,
     job: Job<'_>,
     slot: u32,
+    slot_counts: &SlotCounts,
 ) -> PlacementFailure {
     let target = effective_revision(job.spec, Some(job.plan));
     let mut request = scheduling_request(PlacementInputs { view, fleet, groups }, job.spec, target);
     request.affinities = slot_affinities(view.state, job.spec, template_of(job.spec, target).unwrap_or(&job.spec.template), slot);
-    let counts = count_slots(view, job);
     let slot = Slot { homes: homes(view, job, slot), ..Slot::default() };
-    explain(SchedulingContext { fleet, request: &request, slot_counts: &counts }, &slot)
+    explain(SchedulingContext { fleet, request: &request, slot_counts }, &slot)
 }

@@ -134,7 +134,7 @@ impl EventLoop<'_> {
             output.lines.finish(at, &mut encoded);
             self.pod.containers[output.container].log.write(&encoded);
         }
-        let layout = CgroupLayout::detect();
+        let layout = CgroupLayout::cached();
         let mut turns = self.pod.running(self.task).turns();
         turns.retain(|_, turn| matches!(turn, StartState::Ended { .. }));
         let oom_kill = layout.as_ref().ok().and_then(|layout| self.oom_kill(layout));

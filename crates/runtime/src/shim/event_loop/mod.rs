@@ -358,7 +358,7 @@ impl<'a> EventLoop<'a> {
     /// Thaws the pod, because a frozen process receives no signals, not even SIGKILL.
     fn thaw(&self) {
         let path = self.cgroup();
-        if let Ok(layout) = CgroupLayout::detect()
+        if let Ok(layout) = CgroupLayout::cached()
             && layout.is_frozen(&path)
         {
             let _ = layout.freeze(&path, false);

@@ -83,7 +83,7 @@ fn stage_claimed(txn: &mut Transaction, job: &JobSpec, claimed: ClaimedVolumes) 
 fn is_home(state: &ClusterState, job: &JobSpec, plan: &JobPlan, home: &Home) -> bool {
     let mut mounts = job.template.containers.iter().flat_map(|container| &container.mounts);
     let mut own = job.slot_volumes(&job.template, home.slot).into_values().filter(|name| Slot::from_volume_name(name).is_some());
-    plan.placements.iter().any(|one| one.slot == home.slot)
+    !plan.placements.in_slot(home.slot).is_empty()
         || !state.reports.contains_key(&home.server)
         || mounts.any(|mount| mount.source.starts_with('/') && !mount.read_only)
         || own.any(|volume| holders(state, &volume).contains(&home.server))

@@ -104,7 +104,7 @@ pub(super) fn run(
 ) -> Result<Option<Value>, Failure> {
     let mut unanswered = None;
     let mut ask = |webhook: Webhook<'_>, review| {
-        let answer = rounds(|rounds| rounds.ask(webhook, review)).flatten();
+        let answer = if txn.abandon_if_tentative() { None } else { rounds(|rounds| rounds.ask(webhook, review)).flatten() };
         if answer.is_none() {
             unanswered = Some(webhook.name().to_owned());
         }

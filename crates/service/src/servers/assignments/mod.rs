@@ -3,6 +3,7 @@
 //! One task, the dispatcher, follows the cluster state and wakes the streams that a change affects. A stream computes its next item
 //! only when its connection can take one, so a slow agent gets several changes at once and nothing is queued for it.
 
+mod admission;
 mod stream;
 #[cfg(test)]
 mod tests;
@@ -25,6 +26,7 @@ pub struct Assignments {
     cluster: Cluster,
     agents: Agents,
     dispatcher: Arc<Mutex<Dispatcher>>,
+    admission: admission::Admission,
 }
 
 #[derive(Default)]
@@ -47,7 +49,7 @@ struct Subscriber {
 
 impl Assignments {
     pub fn new(cluster: &Cluster, agents: &Agents) -> Self {
-        Self { cluster: cluster.clone(), agents: agents.clone(), dispatcher: Arc::default() }
+        Self { cluster: cluster.clone(), agents: agents.clone(), dispatcher: Arc::default(), admission: Default::default() }
     }
 
     /// Starts the dispatcher.

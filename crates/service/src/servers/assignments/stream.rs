@@ -4,7 +4,7 @@ use super::{Assignments, Subscriber, worker_secrets::WorkerSecrets};
 use api::{Name, assignment::delta::AssignmentUpdate};
 use base::sync::IgnorePoison as _;
 use futures_util::{Stream, stream};
-use plan::{ClusterTables, Refreshed, ServerFeed, planner::liveness::report_grace};
+use plan::{ClusterTables, Refreshed, ServerFeed};
 use std::{
     ops::ControlFlow,
     sync::{Arc, Mutex},
@@ -12,7 +12,7 @@ use std::{
 };
 use tokio::{
     sync::Notify,
-    time::{Instant, timeout, timeout_at},
+    time::{Instant, timeout_at},
 };
 
 /// The debounce delay after an assignment is sent to an agent, so that a burst of agent reports does not cause a burst of
@@ -85,8 +85,7 @@ impl Session {
                 self.wake.notified().await;
             }
         };
-        let grace = report_grace(self.all.cluster.state().servers.len());
-        let _ = timeout(grace.duration(), informed).await;
+        self.all.admission.wait(&self.all.cluster, &self.server, informed).await;
     }
 
     async fn is_informed(&self) -> bool {

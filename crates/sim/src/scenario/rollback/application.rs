@@ -126,7 +126,7 @@ impl Application<'_> {
 
     fn placement(&self) -> Option<Placement> {
         match self.storage {
-            Storage::Job => self.cluster.store.job_plan(NAME)?.placements.pop(),
+            Storage::Job => self.cluster.store.job_plan(NAME)?.placements.last().cloned(),
             _ => self.cluster.store.get::<ContainerPlan>(&format!("{}{NAME}", store_key::CONTAINER_PLANS))?.placement,
         }
     }

@@ -93,6 +93,10 @@ impl Runtime for DatabaseRuntime {
 }
 
 impl Adjust for DatabaseRuntime {
+    fn observe_pod(&self, id: InstanceId) -> Result<Option<PodStatus>> {
+        self.0.observe_pod(id)
+    }
+
     fn prepare(&self, pod: &PodRun) -> Result<PodStatus> {
         self.0.prepare(pod)
     }

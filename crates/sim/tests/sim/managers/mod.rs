@@ -16,3 +16,4 @@ mod shared_state;
 mod takeover;
 mod upgrade;
 mod watch;
+mod writers;

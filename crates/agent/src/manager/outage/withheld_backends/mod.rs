@@ -192,6 +192,11 @@ impl Backends {
         });
         Self { generation: assignment.generation, all: all.collect() }
     }
+
+    /// Whether any backend runs on this server.
+    pub fn has_local(&self) -> bool {
+        self.all.iter().any(|backend| backend.peer.is_none())
+    }
 }
 
 /// The backends that this server has removed from its routes and DNS answers during a manager outage.

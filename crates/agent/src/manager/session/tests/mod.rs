@@ -399,6 +399,29 @@ async fn deltas_follow_a_rejected_assignment_and_a_full_report_is_sent_only_on_r
 }
 
 #[tokio::test]
+async fn a_new_session_continues_with_the_known_list_of_servers() {
+    let (bed, office) = (TestBed::new(), FakeManager::new().await);
+    let with_peers = |generation, version: &str, last: u16| {
+        let mut assignment = assignment_with(generation, |_| ());
+        assignment.network.peers = (2..=last).map(testing::peer).collect();
+        assignment.network.mesh.members = Arc::new((1..=last).map(|number| number.to_string()).collect());
+        assignment.sections.entry(model::assignment::server_list::SECTION.to_owned()).or_default().desired = version.into();
+        assignment
+    };
+    let mut resumed = with_peers(2, "a", 3);
+    // The removal of a server is a gap unless the agent has that server.
+    let removal = delta(&resumed, &with_peers(3, "b", 2));
+    resumed.omit_server_list("a");
+    let streams = [resumed, with_peers(1, "a", 3)].map(|first| vec![AssignmentUpdate::Full(first.into()), removal.clone()]);
+    *office.streams.lock().unwrap() = Some(streams.into());
+    let (address, manager) = office.serve(ANY_PORT.parse().unwrap()).await;
+    let agent = start_agent(&bed, &office, address, false);
+    office.wait_until("the removal", |heard| heard.reports.last().filter(|report| report.generation == 3).map(drop)).await;
+    agent.stop();
+    manager.stop();
+}
+
+#[tokio::test]
 async fn a_gap_starts_a_new_session_and_a_refused_route_removes_no_pod() {
     let (bed, office) = (TestBed::new(), FakeManager::new().await);
     let full = |generation| AssignmentUpdate::Full(assignment_with(generation, |_| ()).into());

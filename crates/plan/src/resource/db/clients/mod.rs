@@ -238,8 +238,8 @@ fn networks_to_join(state: &ClusterState, server: &Name, clients: &[DbClient]) -
             DbClient::Network(name) => all.extend(Some(name).filter(can_join).cloned()),
             DbClient::Container(name) => templates.extend(state.containers.get(name).map(|spec| &spec.template)),
             DbClient::Job(name) => {
-                let placed = state.job_plans.get(name).into_iter().flat_map(|plan| &plan.placements);
-                templates.extend(placed.filter_map(|placement| template(state, Owner::Job(name), placement)));
+                let placed = state.placed_revisions(name).into_iter();
+                templates.extend(placed.filter_map(|revision| template_of(state.jobs.get(name)?, revision)));
                 templates.extend(state.jobs.get(name).map(|spec| &spec.template));
             }
             DbClient::Cluster | DbClient::Server(_) | DbClient::Named(_) => {}

@@ -182,7 +182,7 @@ impl<'a> Resolver<'a> {
     }
 }
 
-/// Whether a backend may have other members in the state `new` than in `old`, which has the same records and servers.
+/// Whether a backend may have other members in the state `new` than in `old`, for a reason other than records and servers.
 pub(crate) fn may_differ(backend: &Backend, old: &ClusterState, new: &ClusterState, changes: &Changes) -> bool {
     if let Some(service) = backend_service(backend) {
         let mut changed =

@@ -1,6 +1,7 @@
 //! Counts the instances that code examines, so that tests can show that the cost of a change does not grow with the cluster.
 //!
-//! The functions that hand out placements or look up their reports count. No decision reads the count.
+//! A plan's list counts each placement that it hands out, copies or compares. The placement index and the lookups of reports
+//! count too. No decision reads the count.
 
 use std::cell::Cell;
 
