@@ -167,6 +167,7 @@ bench: packages kube-tools build ## Benchmark the planner, Compose files, user-s
 	@ROOST=$(RELEASE) bench/manager.sh
 	@ROOST=$(RELEASE) bench/managers.sh
 	@ROOST=$(RELEASE) bench/projects.sh
+	@ROOST=$(RELEASE) bench/writers.sh
 	cargo build --release $(LOCKED) --package roost-hollow
 	@ROOST=$(RELEASE) HOLLOW=$(TARGET_DIR)/release/roost-hollow bench/scale.sh
 	@ROOST=$(RELEASE) HOLLOW=$(TARGET_DIR)/release/roost-hollow ROOST_KUBE_TOOLS=$(KUBE_TOOLS) bench/kubeapi.sh
@@ -175,6 +176,7 @@ bench: packages kube-tools build ## Benchmark the planner, Compose files, user-s
 	@ROOST=$(RELEASE) bench/dns.sh
 	@ROOST=$(RELEASE) bench/network.sh
 	@ROOST=$(RELEASE) bench/managed.sh
+	@ROOST=$(RELEASE) bench/first-site.sh
 	@ROOST=$(RELEASE) bench/starts.sh
 	@ROOST=$(RELEASE) bench/storage.sh
 

@@ -91,6 +91,9 @@ pub struct Packages {
 pub struct Compile {
     /// The compiler and other packages that only this stage has.
     pub install: Vec<String>,
+    /// Like `install`, but the packages and their dependencies are only extracted, which is much faster. Their scripts do not
+    /// run, so alternatives such as `cc` are missing.
+    pub extract: Vec<String>,
     /// Packages that are unpacked without their dependencies. They are downloaded with the app's packages, so the versions match.
     pub unpack: Vec<String>,
     /// Source files by their absolute paths.

@@ -9,13 +9,19 @@ use std::{collections::BTreeMap, fmt::Write as _};
 /// The number of hex digits in a generated image tag.
 const TAG_LENGTH: usize = 12;
 
-/// The start of a `RUN` instruction that installs the packages that are appended to it.
+/// Pairs of a recipe's digest and the tag of a released recipe that builds the same image. Stored specs name the released tag, so
+/// it stays when only the way of building changes.
+const RELEASED_TAGS: [(&str, &str); 1] = [("2281c6a36846", "ad820a451e21")];
+
+/// The mounts of a step that runs apt. They keep package lists and archives for later builds.
+const APT_CACHES: &str = "--mount=type=cache,id=apt-lists,target=/var/lib/apt/lists,sharing=locked \
+    --mount=type=cache,id=apt-archives,target=/var/cache/apt,sharing=locked";
+
+/// A command that installs the packages that are appended to it.
 ///
-/// Package lists and archives stay in cache mounts for later builds. `policy-rc.d` stops packages from starting services (see
-/// invoke-rc.d(8)). dpkg does not sync files, because the image store syncs the finished image.
-const INSTALL_STEP: &str = "RUN --mount=type=cache,id=apt-lists,target=/var/lib/apt/lists,sharing=locked \
-    --mount=type=cache,id=apt-archives,target=/var/cache/apt,sharing=locked \
-    printf '#!/bin/sh\\nexit 101\\n' > /usr/sbin/policy-rc.d && chmod 755 /usr/sbin/policy-rc.d && \
+/// `policy-rc.d` stops packages from starting services (see invoke-rc.d(8)). dpkg does not sync files, because the image store
+/// syncs the finished image.
+const INSTALL: &str = "printf '#!/bin/sh\\nexit 101\\n' > /usr/sbin/policy-rc.d && chmod 755 /usr/sbin/policy-rc.d && \
     apt-get update -q && DEBIAN_FRONTEND=noninteractive \
     apt-get install -qy --no-install-recommends -o Dpkg::Use-Pty=0 -o DPkg::Options::=--force-unsafe-io";
 
@@ -38,7 +44,8 @@ impl Packages {
     pub fn image(&self, app: &str) -> String {
         let sources = self.compile.iter().flat_map(|compile| &compile.files);
         let files = self.files.iter().chain(sources).flat_map(|(path, content)| [path.clone(), content.clone()]);
-        let image = digest_tag(&[self.recipe()].into_iter().chain(files).collect::<Vec<_>>());
+        let digest = digest_tag(&[self.recipe()].into_iter().chain(files).collect::<Vec<_>>());
+        let image = RELEASED_TAGS.iter().find(|(current, _)| *current == digest).map_or(digest.as_str(), |(_, tag)| *tag);
         if self.release == Self::RELEASES[0] {
             format!("app/{app}:{image}")
         } else {
@@ -53,14 +60,14 @@ impl Packages {
 
     /// Returns the Dockerfile text that builds the image.
     pub fn recipe(&self) -> String {
-        self.recipe_with(INSTALL_STEP)
+        self.recipe_with(&format!("RUN {APT_CACHES}"))
     }
 
-    /// Returns the Dockerfile text, with `install` as the start of each step that installs packages.
-    fn recipe_with(&self, install: &str) -> String {
-        let own = format!("{install} {}", self.install.join(" "));
+    /// Returns the Dockerfile text, with `apt_step` as the start of each step that runs apt.
+    fn recipe_with(&self, apt_step: &str) -> String {
+        let own = format!("{apt_step} {INSTALL} {}", self.install.join(" "));
         let mut text = match &self.compile {
-            Some(compile) => compile.stages(&own, install),
+            Some(compile) => compile.stages(&own, apt_step),
             None => format!("FROM {}\n{own}\n", Self::BASE),
         };
         text += &copy_and_run_steps(Self::FILES_DIR, &self.files, &self.run);
@@ -81,7 +88,7 @@ impl Packages {
         let compile = self.compile.iter().flat_map(|compile| &compile.run);
         let lines: Vec<&str> = self.run.iter().chain(compile).map(String::as_str).collect();
         let id = format!("roost-server-apt.{}", hex::encode(Sha256::digest(lines.join("\n"))));
-        (self.recipe_with(&INSTALL_STEP.replacen("RUN ", &format!("RUN --mount=type=secret,id={id} "), 1)), id)
+        (self.recipe_with(&format!("RUN --mount=type=secret,id={id} {APT_CACHES}")), id)
     }
 
     /// Returns the files of the build context, each as its path relative to the context's root and its content.
@@ -98,23 +105,48 @@ impl Compile {
 
     /// Returns three Dockerfile stages. The first installs the app's packages with the step `own`. The second compiles on top of
     /// the first, and the third copies the compiled files onto the first.
-    fn stages(&self, own: &str, install: &str) -> String {
+    fn stages(&self, own: &str, apt_step: &str) -> String {
         let (base, archives) = (Packages::BASE, Self::ARCHIVES_DIR);
-        let (download, unpack) = if self.unpack.is_empty() {
-            (String::new(), String::new())
+        let mut text = format!("FROM {base} AS installed\n{own}");
+        if !self.unpack.is_empty() {
+            let names = self.unpack.join(" ");
+            let _ = write!(
+                text,
+                " && mkdir -p {archives} && cd {archives} && apt-get download -q -o APT::Sandbox::User=root {names}"
+            );
+        }
+        text += "\nFROM installed AS compiled\n";
+        if !self.install.is_empty() {
+            let _ = writeln!(text, "{apt_step} {INSTALL} {}", self.install.join(" "));
+        }
+        if self.extract.is_empty() {
+            if !self.unpack.is_empty() {
+                let _ = writeln!(text, "RUN for archive in {archives}/*.deb; do dpkg -x \"$archive\" / || exit; done");
+            }
+            text += &copy_and_run_steps(Packages::SOURCES_DIR, &self.files, &self.run);
         } else {
-            (
-                format!(
-                    " && mkdir -p {archives} && cd {archives} && apt-get download -q -o APT::Sandbox::User=root {}",
-                    self.unpack.join(" ")
-                ),
-                format!("RUN for archive in {archives}/*.deb; do dpkg -x \"$archive\" / || exit; done\n"),
-            )
-        };
-        let (tools, steps) = (self.install.join(" "), copy_and_run_steps(Packages::SOURCES_DIR, &self.files, &self.run));
+            text += &self.extracting_steps(apt_step);
+        }
+        text + "FROM installed\nCOPY --from=compiled /out/ /\n"
+    }
+
+    /// Returns the steps that compile with the packages in `extract`.
+    ///
+    /// The first downloads them. It updates the package lists only if that fails, because the previous step has just done so
+    /// unless it was cached. The last extracts them in parallel, runs all commands and deletes `/usr`, so that the compiler never
+    /// becomes a layer. It uses tar because `dpkg -x` would replace the link `/lib` with a directory. Existing files
+    /// stay, because an update of the C library would break the programs that start meanwhile.
+    fn extracting_steps(&self, apt_step: &str) -> String {
+        let (archives, names) = (Self::ARCHIVES_DIR, self.extract.join(" "));
+        let fetch =
+            format!("apt-get install -qy --download-only --no-install-recommends -o Dir::Cache::archives={archives} {names}");
+        let copy = copy_and_run_steps(Packages::SOURCES_DIR, &self.files, &[]);
         format!(
-            "FROM {base} AS installed\n{own}{download}\nFROM installed AS compiled\n{install} {tools}\n{unpack}{steps}\
-             FROM installed\nCOPY --from=compiled /out/ /\n"
+            "{apt_step} mkdir -p {archives}/partial && {fetch} || {{ apt-get update -q && {fetch}; }}\n{copy}\
+             RUN --mount=type=tmpfs,target=/tmp ls -S {archives}/*.deb | xargs -n 1 -P \"$(nproc)\" \
+             bash -o pipefail -c 'dpkg-deb --fsys-tarfile \"$0\" | tar -xC / --keep-directory-symlink --skip-old-files' && \
+             ( {} ) && rm -rf /usr\n",
+            self.run.join(" ) && ( ")
         )
     }
 }
@@ -159,7 +191,7 @@ mod tests {
         assert_eq!(
             packages.recipe(),
             format!(
-                "FROM packages/debian:bookworm\n{INSTALL_STEP} nginx-light\nCOPY --chmod=755 files/bin/start /bin/start\n\
+                "FROM packages/debian:bookworm\nRUN {APT_CACHES} {INSTALL} nginx-light\nCOPY --chmod=755 files/bin/start /bin/start\n\
                  COPY --chmod=644 files/etc/a.conf /etc/a.conf\nRUN echo \"hi\" > /x\nSTOPSIGNAL SIGINT\n\
                  CMD [\"/bin/start\", \"a \\\"b\\\"\"]\n"
             )
@@ -180,6 +212,21 @@ mod tests {
         assert_eq!(names, ["files/bin/start", "files/etc/a.conf"]);
     }
 
+    /// If a change leaves the image's content as it is, put the new digest into `RELEASED_TAGS`.
+    #[test]
+    fn the_images_of_managed_services_keep_their_released_names() {
+        let catalogue = crate::Catalogue::builtin().unwrap();
+        for (app, tag) in [
+            ("haproxy", "da79c19e0fba"),
+            ("keepalived", "5738e21d317b"),
+            ("mariadb", "5a80206bdf39"),
+            ("nginx", "ad820a451e21"),
+            ("postgresql", "efb6dd953031"),
+        ] {
+            assert_eq!(catalogue.get(app).unwrap().packages.as_ref().unwrap().image(app), format!("app/{app}:{tag}"));
+        }
+    }
+
     #[test]
     fn the_compiler_stays_out_of_the_image() {
         let catalogue = crate::Catalogue::builtin().unwrap();
@@ -189,9 +236,9 @@ mod tests {
         assert!(granted.len() == 2 && granted[0].ends_with(" nginx-dev") && granted[1].contains(" gcc "), "{text}");
         let (_, image) = text.split_once("\nFROM installed\n").unwrap();
         assert!(image.starts_with("COPY --from=compiled /out/ /\n") && !image.contains("RUN"), "{text}");
-        assert!(packages.context().iter().any(|(name, _)| name == "sources/src/config"));
+        assert!(packages.context().iter().any(|(name, _)| name == "sources/src/build"));
         let before = packages.image("nginx");
-        packages.compile.as_mut().unwrap().files.get_mut("/src/config").unwrap().push('\n');
+        packages.compile.as_mut().unwrap().files.get_mut("/src/build").unwrap().push('\n');
         assert_ne!(packages.image("nginx"), before);
     }
 }

@@ -33,8 +33,14 @@ pub fn parse_packages(fields: &mut TableReader, out: &mut ErrorCollector) -> Opt
 
 fn parse_compile(fields: &mut TableReader, out: &mut ErrorCollector) -> Option<Compile> {
     let mut fields = TableReader::new("packages.compile.", fields.table("compile", out)?);
+    let extract = parse_package_names(&mut fields, "extract", out);
     let compile = Compile {
-        install: parse_install(&mut fields, out),
+        install: if extract.is_empty() {
+            parse_install(&mut fields, out)
+        } else {
+            parse_package_names(&mut fields, "install", out)
+        },
+        extract,
         unpack: parse_package_names(&mut fields, "unpack", out),
         files: parse_files(&mut fields, out),
         run: parse_run(&mut fields, out),

@@ -67,6 +67,8 @@ impl Access {
         // By default, apt only warns about an unreachable source. The build step would then fail with a misleading error about a
         // missing package.
         self.settings.push(("APT::Update::Error-Mode".to_owned(), "any".to_owned()));
+        // Translated descriptions are 40 % of the package lists.
+        self.settings.push(("Acquire::Languages".to_owned(), "none".to_owned()));
         self.write_into(dir, target).map(drop)
     }
 

@@ -1,5 +1,7 @@
 //! Builds a base image from the distribution's packages with `mmdebstrap`. Its tar output is imported as a stream.
 
+mod scratch;
+
 use crate::{
     apt::{self, Setup},
     error::{Error, Result, io_error},
@@ -46,6 +48,15 @@ const DEFAULT_INIT_PACKAGES: [&str; 2] = ["systemd-sysv", "dbus"];
 const CA_PACKAGE: &str = "ca-certificates";
 /// Packages that provide an init system.
 const INIT_PROVIDERS: [&str; 5] = ["systemd-sysv", "sysvinit-core", "runit-init", "openrc", "finit-sysv"];
+
+/// Arguments that merge `/bin` and `/lib` into `/usr` before packages are installed. Debian 12 otherwise installs `usrmerge` and
+/// all of Perl for that, a third of a minimal system. Unlike `--include`, the setting applies to the first packages, and
+/// tolerates a partial mirror that lacks `usr-is-merged`.
+const MERGE_USR: [&str; 2] = [
+    "--aptopt=pkgCacheGen::ForceEssential \"usr-is-merged\"",
+    "--extract-hook=cd \"$1\" && for dir in bin sbin lib*; do \
+     [ -L $dir ] || { cp -alf $dir usr && rm -r $dir && ln -s usr/$dir $dir; } || exit; done",
+];
 
 /// Files that are excluded from the image because they describe this server or the build.
 const EXCLUDED_FILES: [&[u8]; 4] =
@@ -156,15 +167,19 @@ fn arguments(request: &BootstrapRequest, setup: &Setup) -> Vec<OsString> {
         // The keys come from `--keyring`. A path of this server in `signed-by` would not exist in the image.
         "--skip=check/signed-by",
         "--setup-hook=cp -R \"$ROOST_FILES/.\" \"$1\"",
-        "--dpkgopt=path-exclude=/usr/share/man/*",
-        "--dpkgopt=path-exclude=/usr/share/doc/*",
-        "--dpkgopt=path-include=/usr/share/doc/*/copyright",
-        "--dpkgopt=path-exclude=/usr/share/locale/*",
+        // With `--dpkgopt`, mmdebstrap would start a Python filter for each package that it extracts. dpkg installs these
+        // packages again, which restores their copyright files.
+        "--extract-hook=cd \"$1\" && rm -rf usr/share/man/* usr/share/doc/* usr/share/locale/* && \
+         printf 'path-%s=/usr/share/%s\\n' exclude 'man/*' exclude 'doc/*' include 'doc/*/copyright' exclude 'locale/*' \
+         > etc/dpkg/dpkg.cfg.d/99mmdebstrap",
     ]
     .map(OsString::from)
     .into();
     args.extend([OsString::from("--aptopt"), setup.settings.clone().into(), "--keyring".into(), setup.keys.clone().into()]);
     let mut packages = packages(request);
+    if packages.is_empty() && request.release == "bookworm" {
+        args.extend(MERGE_USR.map(OsString::from));
+    }
     if setup.https && !packages.contains(&CA_PACKAGE) {
         packages.push(CA_PACKAGE);
     }
@@ -192,6 +207,10 @@ impl Mmdebstrap {
         let temporary = work.staging.path();
         fs::create_dir(&temporary).map_err(io_error("make directory", &temporary))?;
         let mut command = apt::command("unshare", work.store.options().network.as_deref());
+        // Extra packages may be of any size.
+        if request.include.is_empty() {
+            scratch::use_memory(&mut command, &temporary);
+        }
         // SAFETY: the closure runs between fork and exec, and only makes one system call with an integer argument.
         unsafe { command.pre_exec(|| prctl::set_pdeathsig(Signal::SIGKILL).map_err(io::Error::from)) };
         let child = command

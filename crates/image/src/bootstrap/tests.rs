@@ -44,6 +44,17 @@ fn arguments_are_a_vector() {
 }
 
 #[test]
+fn only_the_minimal_base_of_debian_12_goes_without_usrmerge() {
+    let merges = |release: &str, include: &[&str], command: Option<&str>| {
+        let command = command.into_iter().map(str::to_owned).collect();
+        let setup = Setup { https: true, ..Setup::default() };
+        arguments(&BootstrapRequest { command, ..request("debian", release, include) }, &setup).contains(&MERGE_USR[0].into())
+    };
+    assert!(merges("bookworm", &[], Some("sh")));
+    assert!(!merges("bookworm", &[], None) && !merges("bookworm", &["curl"], Some("sh")) && !merges("trixie", &[], Some("sh")));
+}
+
+#[test]
 fn host_specific_files_are_excluded() {
     let mut builder = Builder::new(Vec::new());
     let content = vec![9u8; 1000];

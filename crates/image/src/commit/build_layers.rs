@@ -11,9 +11,15 @@ use crate::{
 };
 use driver::image::Upper;
 use model::image::LocalImage;
+use std::time::Duration;
+
+/// How long the flush of a step's image waits. The step's writable layer is deleted meanwhile, and so never reaches the disk. The
+/// finished image is flushed at once.
+const STEP_FLUSH_DELAY: Duration = Duration::from_secs(2);
 
 /// Creates an image from the layers of `below` plus `upper` as a new top layer. The image has a minimal configuration.
-pub fn stack(work: &Work<'_>, below: Option<&Digest>, upper: &Upper) -> Result<LocalImage> {
+pub fn stack(work: &mut Work<'_>, below: Option<&Digest>, upper: &Upper) -> Result<LocalImage> {
+    work.flush_delay = STEP_FLUSH_DELAY;
     let (mut parts, mut layers, mut diff_ids) = (Vec::new(), Vec::new(), Vec::new());
     if let Some(below) = below {
         let marker = require_marker(work.store, below)?;

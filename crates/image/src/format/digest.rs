@@ -1,8 +1,8 @@
 //! SHA-256 content digests, the only algorithm that the store uses, and a writer that computes one while streaming.
 
 use crate::error::{Error, Result};
+use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
-use sha2::{Digest as _, Sha256};
 use std::{fmt, io, str::FromStr};
 
 /// A content digest: `sha256:` followed by 64 lower-case hexadecimal digits (OCI image specification, descriptor, "Digests").
@@ -62,11 +62,18 @@ impl fmt::Display for Digest {
     }
 }
 
-/// Computes a digest incrementally and counts the bytes.
-#[derive(Clone, Default)]
+/// Computes a digest incrementally and counts the bytes. It uses ring, which has vector code for processors without SHA
+/// instructions.
+#[derive(Clone)]
 pub struct Hasher {
-    hash: Sha256,
+    hash: Context,
     bytes: u64,
+}
+
+impl Default for Hasher {
+    fn default() -> Self {
+        Self { hash: Context::new(&SHA256), bytes: 0 }
+    }
 }
 
 impl Hasher {
@@ -87,7 +94,7 @@ impl Hasher {
 
     /// Returns the digest of all hashed bytes.
     pub fn finish(self) -> Digest {
-        Digest(format!("{PREFIX}{}", hex::encode(self.hash.finalize())))
+        Digest(format!("{PREFIX}{}", hex::encode(self.hash.finish())))
     }
 }
 

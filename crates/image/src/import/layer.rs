@@ -60,7 +60,18 @@ pub fn import_layer(work: &Work<'_>, input: impl Read, expected: &Expected<'_>, 
         BlobMode::Compressed => (None, work.staging.path()),
     };
     let most = expected.size.map_or(u64::MAX, |size| size.saturating_add(1));
-    let meter = Meter { inner: input.take(most), copy, hash: Hasher::default(), failed: None, work, expected, reported: 0 };
+    let needs_digest = expected.digest.is_some() || !matches!(mode, BlobMode::Compressed);
+    let meter = Meter {
+        inner: input.take(most),
+        copy,
+        hash: Hasher::default(),
+        needs_digest,
+        bytes: 0,
+        failed: None,
+        work,
+        expected,
+        reported: 0,
+    };
     let mut raw = BufReader::with_capacity(BUFFER_BYTES, meter);
     let head = raw.fill_buf().map(<[u8]>::to_vec);
     let compression = match head {
@@ -75,7 +86,7 @@ pub fn import_layer(work: &Work<'_>, input: impl Read, expected: &Expected<'_>, 
     let (diff_id, recompressed, summary, dir) = judged?;
     let (size, digest) = match recompressed {
         Some((size, digest)) => (size, digest),
-        None => (meter.hash.bytes(), meter.hash.finish()),
+        None => (meter.bytes, meter.hash.finish()),
     };
     let compression = if matches!(mode, BlobMode::Compressed) { Compression::Zstd } else { compression };
     mark_opaque(&dir.join("fs"), &summary)?;
@@ -88,6 +99,9 @@ struct Meter<'a, R> {
     inner: io::Take<R>,
     copy: Option<File>,
     hash: Hasher,
+    /// Whether the input is hashed. Its digest is unused if it is neither verified nor stored as it is.
+    needs_digest: bool,
+    bytes: u64,
     failed: Option<Error>,
     work: &'a Work<'a>,
     expected: &'a Expected<'a>,
@@ -102,12 +116,15 @@ impl<R: Read> Meter<'_, R> {
             return Err(Error::Remote(format!("reading {what} was given up because another layer failed")));
         }
         let piece = into.get(..n).unwrap_or_default();
-        self.hash.update(piece);
+        self.bytes += piece.len() as u64;
+        if self.needs_digest {
+            self.hash.update(piece);
+        }
         if let Some(copy) = &mut self.copy {
             copy.write_all(piece).map_err(io_error("write to", &self.work.staging.dir))?;
         }
-        if self.hash.bytes() >= self.reported + PROGRESS_STEP || n == 0 && self.hash.bytes() > self.reported {
-            self.reported = self.hash.bytes();
+        if self.bytes >= self.reported + PROGRESS_STEP || n == 0 && self.bytes > self.reported {
+            self.reported = self.bytes;
             report_progress(self.work.progress, what, self.reported, self.expected.size.unwrap_or_default());
         }
         Ok(n)
@@ -126,7 +143,7 @@ impl<R: Read> Meter<'_, R> {
 
     /// Checks the input against the expected size and digest.
     fn verify(&self) -> Result<()> {
-        let (what, came) = (self.expected.what, self.hash.bytes());
+        let (what, came) = (self.expected.what, self.bytes);
         match self.expected.size {
             Some(size) if came < size => {
                 return Err(Error::content(format!("{what} is truncated: only {came} of {size} bytes arrived")));
@@ -287,6 +304,6 @@ fn outcome_to_result(outcome: Outcome, what: &str, by_disk: bool, work: &Work<'_
 impl<R: Read> Decoder<BufReader<Meter<'_, R>>> {
     /// Compressed bytes read so far.
     fn compressed(&self) -> u64 {
-        self.get_ref().get_ref().hash.bytes()
+        self.get_ref().get_ref().bytes
     }
 }

@@ -108,7 +108,7 @@ impl Layers for ContentStore {
     fn stack(&self, below: Option<&str>, upper: &Upper, progress: Progress<'_>) -> driver::Result<LocalImage> {
         let below: Option<Digest> = below.map(str::parse).transpose()?;
         self.start_work(progress)
-            .and_then(|work| commit::build_layers::stack(&work, below.as_ref(), upper))
+            .and_then(|mut work| commit::build_layers::stack(&mut work, below.as_ref(), upper))
             .map_err(|e| self.driver_error(e))
     }
 

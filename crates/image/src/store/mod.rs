@@ -33,6 +33,7 @@ use std::{
     io::Read as _,
     path::{Path, PathBuf},
     sync::{Arc, Condvar, Mutex, MutexGuard},
+    time::Duration,
 };
 
 /// The configuration of a content store.
@@ -155,7 +156,7 @@ impl ContentStore {
             _lock: lock,
         };
         let unsettled: Vec<Marker> = store.state().images.values().filter(|m| m.boot.is_some()).cloned().collect();
-        unsettled.into_iter().for_each(|marker| store.flush_in_background(marker));
+        unsettled.into_iter().for_each(|marker| store.flush_in_background(marker, Duration::ZERO));
         Ok(store)
     }
 
@@ -236,9 +237,10 @@ impl ContentStore {
 
     /// Flushes an image to disk on a background thread, because that can be slow, and then marks it durable. Until then, the
     /// image's marker file is valid only until the next reboot, because the content may exist only in the page cache.
-    fn flush_in_background(&self, marker: Marker) {
+    fn flush_in_background(&self, marker: Marker, delay: Duration) {
         let (layout, settling) = (self.layout.clone(), Arc::clone(&self.flush_lock));
         let work = move || {
+            std::thread::sleep(delay);
             // Flush one image at a time. A later flush then has little left to write.
             let _one = settling.lock().ignore_poison();
             let settled = layout.sync().and_then(|()| marker.mark_durable(&layout));

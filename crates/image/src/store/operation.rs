@@ -25,6 +25,7 @@ use std::{
         Mutex,
         atomic::{AtomicBool, Ordering},
     },
+    time::Duration,
 };
 
 /// The result of asking for the exclusive right to fetch or create an image.
@@ -63,6 +64,8 @@ pub(crate) struct Work<'a> {
     pub(crate) store: &'a ContentStore,
     pub(crate) staging: Staging,
     pub(crate) progress: Progress<'a>,
+    /// The time between the commit of an image and the start of its flush.
+    pub(crate) flush_delay: Duration,
     pinned: Mutex<Vec<Digest>>,
     cancel: AtomicBool,
 }
@@ -121,7 +124,7 @@ impl Part {
 
 impl<'a> Work<'a> {
     pub(super) fn new(store: &'a ContentStore, staging: Staging, progress: Progress<'a>) -> Self {
-        Self { store, staging, progress, pinned: Mutex::default(), cancel: AtomicBool::new(false) }
+        Self { store, staging, progress, flush_delay: Duration::ZERO, pinned: Mutex::default(), cancel: AtomicBool::new(false) }
     }
 
     /// Signals the operation's other threads to stop.
@@ -223,7 +226,7 @@ impl<'a> Work<'a> {
         let image = self.store.local_image(&marker);
         state.images.insert(marker.manifest.clone(), marker.clone());
         drop(state);
-        self.store.flush_in_background(marker);
+        self.store.flush_in_background(marker, self.flush_delay);
         Ok(image)
     }
 }
