@@ -1,4 +1,4 @@
-//! Checks that `docs/dependencies.md` justifies each external dependency.
+//! Checks that `docs/reference/dependencies.md` justifies each external dependency.
 
 use super::{
     Finding,
@@ -8,7 +8,7 @@ use super::{
 use std::collections::BTreeSet;
 use toml::Value;
 
-const DOCUMENT: &str = "docs/dependencies.md";
+const DOCUMENT: &str = "docs/reference/dependencies.md";
 
 /// Reports external dependencies without a row in the document, and rows without a dependency.
 pub fn check(workspace: &Workspace) -> Vec<Finding> {

@@ -15,7 +15,7 @@ const GOOD: [(&str, &str); 8] = [
     ("crates/base/src/lib.rs", "//! Base.\n"),
     ("crates/store/Cargo.toml", "[package]\nname = \"store\"\n[dependencies]\nlibc.workspace = true\napi.workspace = true\n"),
     ("crates/store/src/lib.rs", "//! Keys.\n"),
-    ("docs/dependencies.md", "| crate | why |\n|---|---|\n| `serde` | values |\n| `libc` | calls |\n"),
+    ("docs/reference/dependencies.md", "| crate | why |\n|---|---|\n| `serde` | values |\n| `libc` | calls |\n"),
 ];
 
 const TABLE: &str = "# Architecture\n\n## The import table\n\n| crate | purpose | may import |\n|---|---|---|\n\
@@ -103,20 +103,20 @@ fn xtask_needs_no_row_unless_it_imports() {
 fn documents_that_are_missing() {
     let root = create_workspace(&[]);
     fs::remove_file(root.path().join("ARCHITECTURE.md")).unwrap();
-    fs::remove_file(root.path().join("docs/dependencies.md")).unwrap();
+    fs::remove_file(root.path().join("docs/reference/dependencies.md")).unwrap();
     let says = [
         "ARCHITECTURE.md:1: is missing: it has the import table, below `## The import table`",
-        "docs/dependencies.md:1: is missing: it must explain why each dependency was chosen",
+        "docs/reference/dependencies.md:1: is missing: it must explain why each dependency was chosen",
     ];
     assert_eq!(check(&root, Mode::Check), says);
 }
 
 #[test]
 fn dependencies_and_their_reasons() {
-    let changed = [("docs/dependencies.md", "| `serde` | like `libc` |\n| `toml` | - |\n")];
+    let changed = [("docs/reference/dependencies.md", "| `serde` | like `libc` |\n| `toml` | - |\n")];
     let says = [
-        "Cargo.toml:5: the dependency `libc` has no row in docs/dependencies.md: explain why it was chosen, and state its licence",
-        "docs/dependencies.md:2: `toml` is not a dependency of the workspace: remove the row",
+        "Cargo.toml:5: the dependency `libc` has no row in docs/reference/dependencies.md: explain why it was chosen, and state its licence",
+        "docs/reference/dependencies.md:2: `toml` is not a dependency of the workspace: remove the row",
     ];
     assert_eq!(findings(&changed), says);
 }

@@ -40,7 +40,7 @@ pub struct Workspace {
     pub manifest_text: String,
     /// The text of `ARCHITECTURE.md`, if the file exists.
     pub architecture: Option<String>,
-    /// The text of `docs/dependencies.md`, if the file exists.
+    /// The text of `docs/reference/dependencies.md`, if the file exists.
     pub dependencies: Option<String>,
 }
 
@@ -54,7 +54,7 @@ impl Workspace {
             manifest: parse_table(&root.join("Cargo.toml"), &manifest_text)?,
             manifest_text,
             architecture: read_optional(&root.join("ARCHITECTURE.md"))?,
-            dependencies: read_optional(&root.join("docs/dependencies.md"))?,
+            dependencies: read_optional(&root.join("docs/reference/dependencies.md"))?,
         };
         workspace.read_sources(root)?;
         Ok(workspace)

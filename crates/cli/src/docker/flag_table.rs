@@ -1,5 +1,5 @@
-//! Generates `docs/docker.md`, which lists how Roost handles each Docker flag, from the clap definitions. The test fails if the
-//! committed page differs.
+//! Generates `docs/reference/docker-flags.md`, which lists how Roost handles each Docker flag, from the clap definitions.
+//! The test fails if the committed page differs.
 //!
 //! To regenerate the page: `ROOST_WRITE_DOCS=1 cargo test -p roost-cli --lib docker::flag_table`.
 
@@ -132,7 +132,7 @@ One default differs: containers that were running when their server went down st
 fn the_page_matches_the_command_line() {
     let (text, does, count) = render_page();
     let missing: Vec<&str> = text.lines().filter(|line| line.contains("| missing |")).collect();
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/docker.md");
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/docker-flags.md");
     if std::env::var_os("ROOST_WRITE_DOCS").is_some() {
         fs::write(&file, &text).unwrap();
     }
@@ -140,6 +140,6 @@ fn the_page_matches_the_command_line() {
     assert!(does * 10 >= count * 9, "only {does} of {count} flags are supported");
     assert!(
         fs::read_to_string(&file).unwrap_or_default() == text,
-        "docs/docker.md is out of date: run this test with ROOST_WRITE_DOCS=1"
+        "docs/reference/docker-flags.md is out of date: run this test with ROOST_WRITE_DOCS=1"
     );
 }

@@ -1,4 +1,4 @@
-//! Checks the role table in `docs/access.md` against the manager's responses, for every operation in the OpenAPI document.
+//! Checks the role table in `docs/reference/access.md` against the manager's responses, for every operation in the OpenAPI document.
 
 use crate::{API, REGISTRY, add_context, assert_fails, curl, file, laptop, ok, save_ca};
 use lab::{Lab, OUTSIDE};
@@ -21,7 +21,7 @@ struct Call {
 
 /// Parses the role table in the documentation. Returns each verb's cells in the order of [`ROLES`] and [`USER_ROLES`].
 fn role_table() -> BTreeMap<&'static str, Vec<&'static str>> {
-    let lines = include_str!("../../../../docs/access.md").lines().skip_while(|line| !line.starts_with("| verb |"));
+    let lines = include_str!("../../../../docs/reference/access.md").lines().skip_while(|line| !line.starts_with("| verb |"));
     let rows = lines.skip(2).take_while(|line| line.starts_with('|'));
     let cells = rows.map(|row| row.split('|').map(|cell| cell.trim_matches([' ', '`'])).collect::<Vec<_>>());
     cells.map(|cells| (cells[1], cells[2..11].to_vec())).collect()

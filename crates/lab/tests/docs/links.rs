@@ -1,7 +1,10 @@
 //! Checks that each relative link points to an existing file, and to an existing heading if it has an anchor.
 
-use crate::{LINKS_ONLY, PAGES, PROSE, read, source};
+use crate::{pages_in, read, source};
 use std::path::Path;
+
+/// The directories whose `README.md` is an index of their pages.
+const DIRECTORIES: [&str; 3] = ["docs", "docs/reference", "docs/design"];
 
 fn without_blocks(page: &str) -> String {
     page.split("```").step_by(2).collect()
@@ -26,38 +29,21 @@ fn resolves(page: &str, target: &str) -> bool {
     source(&file).exists() && (wanted.is_empty() || has_heading())
 }
 
-/// The file names of the design pages, without their index.
-fn design_pages() -> Vec<String> {
-    let names = source("docs/design").read_dir().unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
-    names.filter(|name| name != "README.md").collect()
-}
-
 #[test]
-fn the_index_of_the_design_pages_links_each_of_them() {
-    let indexed = targets("docs/design/README.md");
-    let missing: Vec<_> = design_pages().into_iter().filter(|page| !indexed.contains(page)).collect();
-    assert!(missing.is_empty(), "{missing:?}");
+fn each_index_links_every_page_of_its_directory() {
+    for directory in DIRECTORIES {
+        let index = format!("{directory}/README.md");
+        let indexed: Vec<_> = targets(&index).iter().map(|target| format!("{directory}/{target}")).collect();
+        let missing: Vec<_> = pages_in(directory).into_iter().filter(|page| *page != index && !indexed.contains(page)).collect();
+        assert!(missing.is_empty(), "{index} lacks {missing:?}");
+    }
 }
 
 #[test]
 fn no_link_is_broken() {
     assert!(!resolves("README.md", "docs/nothing.md") && !resolves("README.md", "docs/jobs.md#nothing"));
-    let design: Vec<_> = design_pages().iter().map(|name| format!("docs/design/{name}")).collect();
-    let pages = [PAGES, PROSE, LINKS_ONLY, &design.iter().map(String::as_str).collect::<Vec<_>>()].concat();
+    let pages = [DIRECTORIES.map(pages_in).concat(), [".", "examples", "examples/providers"].map(pages_in).concat()].concat();
     let links = pages.iter().flat_map(|page| targets(page).into_iter().map(move |target| (page, target)));
     let dead: Vec<_> = links.filter(|(page, target)| !resolves(page, target)).collect();
     assert!(dead.is_empty(), "{dead:#?}");
-}
-
-#[test]
-fn the_index_and_this_test_list_the_same_pages() {
-    let mut indexed = targets("docs/README.md");
-    indexed.retain(|target| !target.starts_with("../") && !target.contains('#'));
-    indexed.push("README.md".to_owned());
-    indexed.sort();
-    indexed.dedup();
-    let mut tested: Vec<_> =
-        [PAGES, PROSE, LINKS_ONLY].concat().into_iter().filter_map(|page| page.strip_prefix("docs/")).collect();
-    tested.sort_unstable();
-    assert_eq!(indexed, tested);
 }

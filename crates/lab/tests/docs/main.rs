@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
+mod length;
 mod links;
 mod page;
 mod runner;
@@ -28,7 +29,7 @@ pages! {
     readme: "README.md", Start::Machines;
     examples: "examples/README.md", Start::Cluster(1);
     access: "docs/access.md", Start::Cluster(2);
-    api: "docs/api.md", Start::Cluster(1);
+    api: "docs/reference/api.md", Start::Cluster(1);
     #[ignore = "long: makes images from packages"]
     apps: "docs/apps.md", Start::Packaged(1, &["nginx", "mariadb"]);
     audit: "docs/audit.md", Start::Cluster(1);
@@ -53,16 +54,16 @@ pages! {
     errors: "docs/reference/errors.md", Start::Cluster(1);
     fleets: "docs/fleets.md", Start::Cluster(1);
     first_cluster: "docs/first-cluster.md", Start::Nothing;
-    identity: "docs/identity.md", Start::Cluster(1);
+    identity: "docs/reference/identity.md", Start::Cluster(1);
     high_availability: "docs/high-availability.md", Start::Cluster(3);
     #[ignore = "long: makes images from packages"]
-    http: "docs/http.md", Start::Packaged(1, &["haproxy", "nginx"]);
+    http: "docs/reference/http.md", Start::Packaged(1, &["haproxy", "nginx"]);
     images: "docs/images.md", Start::Cluster(1);
     data_conflicts: "docs/data-conflicts.md", Start::Cluster(2);
     drill: "docs/drill.md", Start::Cluster(2);
     rebalance: "docs/rebalance.md", Start::Cluster(2);
     jobs: "docs/jobs.md", Start::Cluster(2);
-    docker_access: "docs/docker-access.md", Start::Cluster(1);
+    docker_access: "docs/reference/docker-access.md", Start::Cluster(1);
     kubernetes: "docs/kubernetes.md", Start::Cluster(1);
     logs: "docs/logs.md", Start::Cluster(2);
     alerts: "docs/alerts.md", Start::Cluster(1);
@@ -71,8 +72,8 @@ pages! {
     monitoring: "docs/monitoring.md", Start::Cluster(1);
     moving: "docs/moving.md", Start::Cluster(3);
     networks: "docs/networks.md", Start::Cluster(2);
-    objects: "docs/objects.md", Start::Cluster(1);
-    operations: "docs/operations.md", Start::Cluster(1);
+    objects: "docs/reference/objects.md", Start::Cluster(1);
+    operations: "docs/reference/operations.md", Start::Cluster(1);
     ports: "docs/ports.md", Start::Cluster(1);
     projects: "docs/projects.md", Start::Cluster(1);
     registry: "docs/registry.md", Start::Cluster(1);
@@ -90,49 +91,11 @@ pages! {
     volumes: "docs/volumes.md", Start::Cluster(2);
 }
 
-/// Pages that have nothing to run in a sandbox.
-const PROSE: &[&str] = &[
-    "CHANGELOG.md",
-    "GLOSSARY.md",
-    "SECURITY.md",
-    "docs/README.md",
-    "docs/catalogue.md",
-    "docs/dependencies.md",
-    "docs/docker-api.md",
-    "docs/reference/docker-api.md",
-    "docs/design/README.md",
-    "docs/docker.md",
-    "docs/resources.md",
-    "docs/console.md",
-    "docs/reference/events.md",
-    "docs/top.md",
-    "docs/install.md",
-    "docs/kubernetes-charts.md",
-    "docs/kubernetes-accounts.md",
-    "docs/kubernetes-custom-resources.md",
-    "docs/kubernetes-ingress.md",
-    "docs/kubernetes-controllers.md",
-    "docs/kubernetes-rbac.md",
-    "docs/kubernetes-storage.md",
-    "docs/kubernetes-webhooks.md",
-    "docs/performance.md",
-    "docs/pods.md",
-    "docs/reference/commands.md",
-    "docs/reference/compose-differences.md",
-    "docs/reference/compose-keys.md",
-    "docs/reference/files.md",
-    "docs/reference/flat-commands.md",
-    "docs/reference/kubernetes-differences.md",
-    "docs/reference/kubernetes-fields.md",
-    "docs/reference/limits.md",
-    "docs/reference/stack-files.md",
-    "docs/reference/firewall.md",
-    "docs/shared-storage.md",
-    "examples/providers/README.md",
-];
+/// The user's pages outside `docs/` that have no commands to run.
+const PROSE: &[&str] = &["CHANGELOG.md", "GLOSSARY.md", "SECURITY.md", "examples/providers/README.md"];
 
-/// Pages for which only the links are checked here. The `docker` test program replays the tutorial on a terminal.
-const LINKS_ONLY: &[&str] = &["ARCHITECTURE.md", "CONTRIBUTING.md", "docs/from-docker.md"];
+/// The guide that the `docker` test program replays on a terminal.
+const RECORDED_GUIDE: &str = "docs/from-docker.md";
 
 fn source(path: impl AsRef<Path>) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path)
@@ -142,9 +105,25 @@ fn read(path: impl AsRef<Path>) -> String {
     fs::read_to_string(source(&path)).unwrap_or_else(|error| panic!("{}: {error}", path.as_ref().display()))
 }
 
+/// Returns the paths of the pages in a directory, without those of its subdirectories.
+fn pages_in(directory: &str) -> Vec<String> {
+    let names = source(directory).read_dir().unwrap().map(|entry| PathBuf::from(entry.unwrap().file_name()));
+    let pages = names.filter(|name| name.extension().is_some_and(|extension| extension == "md"));
+    pages.map(|name| format!("{directory}/{}", name.display())).collect()
+}
+
+/// Returns a page, followed by its reference page if it has one. Their commands run in this order in one sandbox.
+fn with_reference(path: &str) -> Vec<String> {
+    let reference = path.strip_prefix("docs/").map(|name| format!("docs/reference/{name}"));
+    std::iter::once(path.to_owned()).chain(reference.filter(|page| source(page).exists())).collect()
+}
+
 #[test]
-fn prose_pages_have_no_runnable_commands() {
-    for path in PROSE {
-        assert!(page::steps(path).is_empty(), "{path} has commands: move it to pages!");
+fn every_page_with_commands_is_run() {
+    let tested: Vec<_> = PAGES.iter().copied().flat_map(with_reference).collect();
+    let manual = [pages_in("docs"), pages_in("docs/reference")].concat();
+    let untested = manual.iter().filter(|path| !tested.contains(path) && *path != RECORDED_GUIDE);
+    for path in untested.map(String::as_str).chain(PROSE.iter().copied()) {
+        assert!(page::steps(path).is_empty(), "{path} has commands: add it to pages!");
     }
 }

@@ -3,7 +3,7 @@
 use crate::{read, source};
 
 /// The languages of fenced blocks that contain data and no commands.
-const DATA_LANGUAGES: &[&str] = &["diff", "dockerfile", "json", "nft", "text", "toml", "yaml"];
+const DATA_LANGUAGES: &[&str] = &["diff", "dockerfile", "json", "nft", "python", "text", "toml", "yaml"];
 
 /// One shell command from a page.
 pub struct Step {

@@ -1,6 +1,6 @@
 //! Runs a page's commands as a reader would: as root on s1, in a directory that contains the examples.
 
-use crate::{page, source};
+use crate::{page, source, with_reference};
 use lab::{Lab, RootFs, TestCommand, binary, is_long};
 use std::time::Duration;
 
@@ -25,9 +25,9 @@ pub enum Start {
     Packaged(u16, &'static [&'static str]),
 }
 
-/// Runs a page, and panics at the first unexpected exit code.
+/// Runs a page and its reference page, and panics at the first unexpected exit code.
 pub fn run_page(path: &str, start: Start) {
-    let steps = page::steps(path);
+    let steps: Vec<_> = with_reference(path).iter().flat_map(|part| page::steps(part)).collect();
     assert!(!steps.is_empty(), "{path} has no commands");
     let mut lab = match start {
         Start::Nothing => None,

@@ -110,7 +110,7 @@ fn names_are_clean_and_documented(lab: &Lab) {
     }
     let served: BTreeSet<_> =
         pages.iter().flat_map(|page| page.lines()).filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next()).collect();
-    let (guide, alerts) = (read_repo_file("docs/monitoring.md"), read_repo_file("dist/prometheus/alerts.yml"));
+    let (guide, alerts) = (read_repo_file("docs/reference/monitoring.md"), read_repo_file("dist/prometheus/alerts.yml"));
     assert_eq!(metric_names(&guide).symmetric_difference(&served).next(), None);
     assert_eq!(metric_names(&alerts).difference(&served).next(), None);
     lab.fails(&["metrics", "s9"], 3);

@@ -61,7 +61,7 @@ fn the_schema_accepts_valid_files_and_refuses_mistakes() {
 fn the_examples_are_valid() {
     let read = |path: &str| fs::read_to_string(source(path)).unwrap();
     let mut texts = vec![read("examples/shop/stack.yaml"), read("examples/shop/production/production.yaml")];
-    for page in ["docs/channels.md", "docs/stacks.md", "docs/reference/stack-files.md"] {
+    for page in ["docs/reference/channels.md", "docs/stacks.md", "docs/reference/stack-files.md"] {
         texts.extend(read(page).split("```yaml\n").skip(1).map(|block| block.split("```").next().unwrap().to_owned()));
     }
     let files = ["nginx.conf", "html/index.html", "scripts/migrate.sh", "scripts/report.sh", "cert.pem", "key.pem"];

@@ -1,4 +1,4 @@
-//! The request and the limits of each service. `docs/channels.md` lists the documented limits behind these numbers.
+//! The request and the limits of each service. `docs/reference/channels.md` lists the documented limits behind these numbers.
 
 use super::{
     ledger::{Notice, Phase},

@@ -65,7 +65,7 @@ async fn two_projects() -> (ApiState, Client) {
 /// Whether the table in the documentation gives a verb to a role.
 fn is_documented(verb: &str, role: &str) -> bool {
     let row = |start: &str| {
-        let mut lines = include_str!("../../../../../../docs/access.md").lines();
+        let mut lines = include_str!("../../../../../../docs/reference/access.md").lines();
         lines.find(|line| line.starts_with(start)).unwrap().split('|').map(str::trim).collect::<Vec<_>>()
     };
     match row("| verb |").iter().position(|cell| *cell == role) {
