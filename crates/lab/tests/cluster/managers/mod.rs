@@ -18,6 +18,7 @@ mod plain_http;
 mod previous_release;
 mod quorum;
 mod rotation;
+mod soak;
 mod store_access;
 mod upgrade;
 mod writer;

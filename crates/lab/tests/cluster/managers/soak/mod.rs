@@ -1,0 +1,67 @@
+//! Tests that memory, file descriptors, threads, disk use and the store's size level off under an hour of work and faults.
+//!
+//! A restart would hide a leak, and a deposed leader restarts. Faults therefore affect only one follower and the worker, and the
+//! test fails if a measured process ends. `ROOST_SOAK_SECONDS` sets the duration.
+
+mod measure;
+mod verdict;
+mod workload;
+
+use super::{
+    fixture::{Cluster, MANAGERS, others},
+    lost_server::start_load,
+    writer::Writer,
+};
+use lab::{Lab, Process};
+use measure::Samples;
+use verdict::MIN_SAMPLES;
+use workload::Workload;
+
+/// The default duration. Its first third fills the events and the audit log, and spans several of etcd's compactions.
+const FULL_SECONDS: u64 = 3600;
+
+/// Returns the processes that no fault ends, with their names.
+fn lasting_processes(lab: &Lab, workload: &Workload<'_>) -> Vec<(String, Process)> {
+    let roost = |server: &str, word: &str| (format!("{server} {word}"), lab.roost_process(server, word).unwrap());
+    let mut all: Vec<_> = MANAGERS.into_iter().flat_map(|server| [roost(server, "daemon"), roost(server, "agent")]).collect();
+    for server in others(workload.victim) {
+        all.push(roost(server, "manager"));
+        all.push((format!("{server} etcd"), lab.processes(server).into_iter().find(Process::is_store).unwrap()));
+    }
+    all.extend(workload.shims.iter().map(|shim| (format!("shim {}", shim.pid), shim.clone())));
+    all
+}
+
+#[test]
+#[ignore = "long: runs for an hour"]
+fn resource_use_levels_off_under_deployments_and_faults() {
+    let seconds = std::env::var("ROOST_SOAK_SECONDS").map_or(FULL_SECONDS, |text| text.parse().unwrap());
+    let cluster = &Cluster::up(4);
+    let (lab, workload) = (&cluster.lab, Workload::prepare(cluster));
+    let (steady, processes) = (others(workload.victim), lasting_processes(lab, &workload));
+    // The rounds alone would take many hours to fill the audit log.
+    let writer = Writer::start(cluster, &steady);
+    let load = start_load(cluster, &steady);
+    eprintln!("soak: {} leads, and faults affect {} and the worker; sizes are in KiB", cluster.leader(&steady), workload.victim);
+
+    let (began, mut samples) = (base::env::instant(), Samples::default());
+    for round in (0..).take_while(|round| *round < MIN_SAMPLES || began.elapsed().as_secs() < seconds) {
+        workload.run_round(round);
+        eprintln!("soak: round {round} ended at {} s", began.elapsed().as_secs());
+        for (name, process) in &processes {
+            samples.measure_process(name, process);
+        }
+        for server in lab.servers() {
+            samples.measure_server(&server, &lab.server_dir(&server), lab.processes(&server).len());
+        }
+        samples.measure_repository(&workload.repository);
+    }
+
+    if seconds < FULL_SECONDS {
+        eprintln!("soak: a shortened run gives no verdict on memory, the store and the backups");
+    }
+    let violations = samples.violations(seconds >= FULL_SECONDS);
+    assert!(violations.is_empty(), "these have not levelled off:\n{}", violations.join("\n"));
+    writer.finish();
+    load.stop().assert_none_lost(seconds);
+}
