@@ -4,7 +4,7 @@ use crate::{
     command::{
         apps, autopilot, build, certificates, cluster, commit, compose, context, cp, diff_export, drill, events, exec_attach,
         get, hosts, image, inspect, ip, job, lifecycle, login, logs, ls, object, operation, prune, ps, publish, rebalance,
-        registry, run, server, service, set, show, site, stack, start, stats, swarm, token, transfer, volume, wait,
+        registry, rollback, run, server, service, set, show, site, stack, start, stats, swarm, token, transfer, volume, wait,
     },
     parser::{
         flags::{Global, RoleArgs},
@@ -18,7 +18,7 @@ use std::{net::IpAddr, path::PathBuf};
 
 /// Run containers on one server or on hundreds
 ///
-/// Start here: roost up -d, then roost run -d --name web -p 8080:80 <image>.
+/// Start here: roost up -d, then roost autopilot ./shop --url shop.example.org.
 #[derive(Parser)]
 #[command(name = "roost", version, max_term_width = 110, infer_subcommands = false, arg_required_else_help = true)]
 #[command(after_help = "To learn more about a command, add --help to it, as in roost job add --help.")]
@@ -76,6 +76,7 @@ pub enum Command {
     Autopilot(Box<autopilot::AutopilotArgs>),
     Apply(stack::ApplyArgs),
     Plan(stack::PlanArgs),
+    Rollback(rollback::RollbackArgs),
     /// List, compare, undo, export and delete sets of objects that were applied from files
     #[command(subcommand)]
     Stack(Deferred<stack::StackCommand>),
@@ -114,7 +115,7 @@ pub enum Command {
     /// Give a container a fixed IP address
     #[command(subcommand)]
     Ip(Deferred<ip::IpCommand>),
-    /// Serve an app at a host name, over HTTP or HTTPS
+    /// Serve an application at a host name, over HTTP or HTTPS
     #[command(subcommand)]
     Site(Deferred<site::Command>),
     Certificates(certificates::CertificatesArgs),

@@ -58,8 +58,15 @@ pub struct ClientCommand {
 /// returns the exit code as `Err`.
 pub fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocation, ExitCode> {
     let args = command::dial_stdio::rewrite(args.into_iter().collect());
-    let other_tool_hint = parser::usage::other_tools::hint(&parser::flat_commands::typed_command(&args));
-    let parsed = parse_canonical(parser::flat_commands::rewrite(args));
+    let typed = parser::flat_commands::typed_command(&args);
+    if let Some(topic) = parser::help::requested_topic(&typed) {
+        let _ = parser::help::with_topic_page(definition(), topic).print_help();
+        return Err(ExitCode::SUCCESS);
+    }
+    let other_tool_hint = parser::usage::other_tools::hint(&typed);
+    let args = parser::flat_commands::rewrite(args);
+    parser::help::check_subject(&parser::flat_commands::typed_command(&args), lazy_definition).map_err(|error| fail(&error))?;
+    let parsed = parse_canonical(args);
     let Cli { command, global } = parsed.map_err(|error| parser::usage::report(&error, other_tool_hint))?;
     match resolve_host_command(command).map_err(|error| fail(&error))? {
         Command::Host(host) => check_host_command(host, &global).map_err(|error| fail(&error)),
@@ -171,7 +178,7 @@ fn parse_server_command(words: Vec<String>) -> api::Result<ServerCommand> {
 pub fn definition() -> clap::Command {
     let mut all = lazy_definition();
     all.build();
-    parser::help::with_grouped_help(all)
+    parser::help::with_front_page(all)
 }
 
 /// Builds the clap definition of one top-level command, including its arguments and the global flags.

@@ -1,6 +1,8 @@
 //! `roost events` lists the cluster's events, and `roost why` explains the state of an object.
 
+use super::stack;
 use crate::{
+    client::named_stack,
     output::{self, Format, request_chain},
     parser::{time::TimeArg, values::PairArg},
 };
@@ -33,7 +35,7 @@ pub struct EventsArgs {
     pub output: Format,
 }
 
-/// Explain the state of a container, job or server, and how to fix it
+/// Explain the state of an application, job, container or server, and how to fix it
 ///
 /// For a URL or a managed service, each hop from the name to the backends is probed, and the exit code is 1 if one is broken.
 ///
@@ -42,7 +44,7 @@ pub struct EventsArgs {
 /// Example: roost why web/7
 #[derive(Args)]
 pub struct WhyArgs {
-    /// Name of the container, job, server or managed service, or a URL
+    /// Name of the application, stack, job, container, server or managed service, or a URL
     pub what: String,
     /// Output format
     #[arg(short, long, value_parser = output::format_parser(output::TEXT_FORMATS), default_value = "table")]
@@ -116,20 +118,33 @@ pub async fn events(client: &Client, args: EventsArgs) -> Result<()> {
 
 /// Runs `roost why`.
 pub async fn why(client: &Client, args: WhyArgs) -> Result<u8> {
+    let (view, code) = match Box::pin(explain_object(client, &args)).await {
+        Err(error) if error.kind == api::Kind::NotFound => (named_stack::find(client, &args.what).await?.ok_or(error)?, 0),
+        Ok(code) if args.output == Format::Table => match named_stack::find(client, &args.what).await {
+            Ok(Some(view)) => (view, code),
+            _ => return Ok(code),
+        },
+        explained => return explained,
+    };
+    print_explanation(stack::explain(client, &view).await?, &args).map(|()| code)
+}
+
+/// Explains a URL or any object but a stack, and returns the exit code.
+async fn explain_object(client: &Client, args: &WhyArgs) -> Result<u8> {
     let chain = if args.what.contains('.') {
         Some(request_chain::trace_url(client, &args.what).await?)
     } else {
         request_chain::find(client, &args.what).await?
     };
     let explained = || async { client.get::<Explanation>(&format!("{}/{}", path::WHY, path::segment(&args.what))).await };
-    let Some(chain) = chain else { return print_explanation(explained().await?, &args).map(|()| 0) };
+    let Some(chain) = chain else { return print_explanation(explained().await?, args).map(|()| 0) };
     request_chain::print(&chain, args.output)?;
     // If the service's own container is down, also explain the container, which gives more detail.
     let is_down = chain
         .links_of_kind(api::network::request_chain::Part::Container)
         .any(|link| link.name == args.what && link.fault.is_some());
     if is_down && args.output == Format::Table {
-        print_explanation(explained().await?, &args)?;
+        print_explanation(explained().await?, args)?;
     }
     Ok(chain.links.iter().any(|link| link.fault.is_some()).into())
 }

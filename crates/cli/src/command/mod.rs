@@ -52,6 +52,7 @@ pub mod ps;
 pub mod publish;
 pub mod rebalance;
 pub mod registry;
+pub mod rollback;
 pub mod rule;
 pub mod run;
 pub mod secret;

@@ -1,7 +1,8 @@
 //! `roost show`: finds an object of any kind by its name and prints it.
 
-use super::{apps, job, object, volume};
+use super::{apps, job, object, stack, volume};
 use crate::{
+    client::named_stack,
     output::{self, Format, request_chain},
     resource::{self, shared_storage},
 };
@@ -22,10 +23,12 @@ use wire::client::Client;
 /// The text that replaces a hidden value.
 const HIDDEN: &str = "(see roost inspect)";
 
-/// Show a container, job, server, image, volume, network or any other object
+/// Show an application, job, container, server, image, volume or any other object
 ///
 /// A load balancer, web server, database or floating IP is drawn as the chain from its address to its backends. If objects of
 /// several kinds have the name, use the command of the kind that you mean, such as roost volume show.
+///
+/// The stack of an application follows its main job. JSON and YAML have a stack only if no other object has its name.
 ///
 /// The values of environment variables are hidden, because they often hold passwords. To see those of a container, use roost
 /// inspect.
@@ -40,8 +43,23 @@ pub struct ShowArgs {
     pub output: Format,
 }
 
-/// Runs `roost show`. If objects of several kinds have the name, the first kind tried wins, so add new kinds at the end.
+/// Runs `roost show`.
 pub async fn show(client: &Client, ShowArgs { name, output: format }: ShowArgs) -> Result<()> {
+    match Box::pin(show_object(client, name.clone(), format)).await {
+        Err(error) if error.kind == Kind::NotFound => {
+            stack::print_view(named_stack::find(client, &name).await?.ok_or(error)?, format)
+        }
+        Ok(()) if format == Format::Table => {
+            let Ok(Some(view)) = named_stack::find(client, &name).await else { return Ok(()) };
+            output::print("\nThe stack of the same name:\n")?;
+            stack::print_view(view, format)
+        }
+        shown => shown,
+    }
+}
+
+/// Prints any object but a stack. If objects of several kinds have the name, the first kind tried wins, so add new kinds at the end.
+async fn show_object(client: &Client, name: String, format: Format) -> Result<()> {
     if let Some(chain) = request_chain::find(client, &name).await? {
         return show_chain(client, &name, chain, format).await;
     }

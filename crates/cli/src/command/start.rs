@@ -65,6 +65,7 @@ pub async fn start(client: &Client, args: StartArgs) -> Result<u8> {
         targets: vec![target.clone()],
         follow: true,
         previous: false,
+        ignores_stacks: true,
         tail: None,
         since: begun.map(TimeArg),
         until: None,

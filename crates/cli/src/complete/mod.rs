@@ -2,7 +2,10 @@
 
 mod names;
 
-use crate::{client::connect, parser::flat_commands};
+use crate::{
+    client::connect,
+    parser::{flat_commands, help},
+};
 use clap::{Arg, Command, builder::StyledStr};
 use std::{ffi::OsString, process::ExitCode, time::Duration};
 
@@ -109,6 +112,9 @@ impl<'a> CursorState<'a> {
         }
         let verbs = self.command.get_subcommands().filter(|below| self.position == 0 && !below.is_hide_set());
         let mut all: Vec<_> = verbs.map(|below| with_description(below.get_name(), below.get_about())).collect();
+        if self.path == ["help"] && self.position == 0 {
+            all.extend(help::topic_names().map(str::to_owned));
+        }
         match self.positional() {
             Some(arg) if all.is_empty() => return self.values(arg, start).await,
             Some(arg) => all.extend(self.values(arg, start).await.unwrap_or_default()),

@@ -17,7 +17,9 @@ pub fn list_paths(command: &[&str], arg: &Arg) -> Option<Vec<String>> {
     let lists: &[&str] = match (command, id) {
         _ if !arg.is_positional() => return list_path(id).map(|list| vec![list]),
         ([.., "add" | "create"], "name") | (["ls" | "ps"] | ["check", "publish"], _) => &[],
-        (["show" | "why" | "inspect" | "stats" | "logs"], _) | (["publish" | "unpublish"], "target") => &[CONTAINERS, JOBS],
+        (["show" | "why" | "logs"], _) => &[CONTAINERS, JOBS, api::stack::PATH],
+        (["rollback"], "name") => &[JOBS, api::stack::PATH],
+        (["inspect" | "stats"], _) | (["publish" | "unpublish"], "target") => &[CONTAINERS, JOBS],
         (["run" | "create"] | ["service", "create"], "words") => &[IMAGES],
         (["service", "logs"], _) => &[JOBS],
         (["job", "add"], "base") => &[CONTAINERS, IMAGES],

@@ -76,6 +76,9 @@ thread_local! {
 /// required arguments, as in "see roost logs".
 fn parse_error(line: &str) -> Option<String> {
     let words = split_words(line);
+    if words.get(1..).and_then(crate::parser::help::requested_topic).is_some() {
+        return None;
+    }
     let args = crate::docker::normalise_args(crate::parser::flat_commands::rewrite(words.iter().map(Into::into).collect()));
     let bare = {
         let mut names = args.iter().skip(1).map(|word| word.to_string_lossy());

@@ -9,7 +9,7 @@ use crate::{
     command::{
         apps, autopilot, build, certificates, cluster, commit, compose, context, cp, diff_export, drill, events, exec_attach,
         get, hosts, image, inspect, ip, job, lifecycle, login, logs, ls, object, operation, prune, ps, publish, rebalance,
-        registry, run, server, service, set, show, site, stack, start, stats, swarm, token, transfer, volume, wait,
+        registry, rollback, run, server, service, set, show, site, stack, start, stats, swarm, token, transfer, volume, wait,
     },
     parser::{flags::Global, lazy_subcommands::Deferred},
     resource,
@@ -59,6 +59,7 @@ async fn run_on_cluster(client: &Client, command: Command) -> Result<u8> {
     match command {
         Command::Get(args) => get::get(client, args).await,
         Command::Autopilot(args) => Box::pin(autopilot::run(client, *args)).await,
+        Command::Rollback(args) => Box::pin(rollback::run(client, args)).await,
         Command::Run(args) => run::run(client, args).await,
         Command::Create(args) => run::create(client, args).await,
         Command::Exec(args) => exec_attach::exec(client, args).await,

@@ -38,6 +38,7 @@ pub async fn choose_client(manager: Client, command: &mut Command) -> Result<Cli
         Command::Ls(args) if args.list.watch => return Err(error),
         Command::Ls(_) | Command::Ps(_) => message::note(&note),
         Command::Logs(args) => {
+            args.ignores_stacks = true;
             let containers: Vec<ContainerView> = agent.get(path::CONTAINERS).await?;
             let targets: Vec<String> = args.targets.iter().flat_map(|target| local_instances(target, &containers)).collect();
             if std::mem::replace(&mut args.targets, targets.clone()) != targets {

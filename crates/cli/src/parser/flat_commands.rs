@@ -21,7 +21,6 @@ const VERBS: &[(&str, &str)] = &[
 const IRREGULAR: &[(&str, &[&str])] = &[
     ("ugradejob", &["job", "upgrade"]),
     ("upgrade", &["job", "upgrade"]),
-    ("rollback", &["job", "rollback"]),
     ("scale", &["job", "scale"]),
     ("setsubnet", &["server", "set-subnet"]),
     ("setip", &["ip", "set"]),
@@ -110,6 +109,8 @@ fn expand_share_shortcut(args: &mut Vec<OsString>, first: usize) {
 /// other arguments are unchanged.
 pub fn rewrite(mut args: Vec<OsString>) -> Vec<OsString> {
     let first = command_index(&args);
+    // `help rmi` shows the help of `image delete`.
+    let first = first + usize::from(args.get(first).is_some_and(|word| word == "help"));
     ungroup(&mut args, first);
     expand_share_shortcut(&mut args, first);
     let words = args.get(first).and_then(|word| word.to_str()).and_then(canonical);
@@ -167,6 +168,7 @@ mod tests {
     #[test]
     fn flat_commands_are_rewritten() {
         check("roost addjob c1 5 -g a", "roost job add c1 5 -g a");
+        check("roost help rmi", "roost help image delete");
         check("roost listjobs", "roost job list");
         check("roost showjob c1", "roost job show c1");
         check("roost scalejob c1 3", "roost job scale c1 3");

@@ -16,7 +16,7 @@ mod upgrade;
 mod wait;
 
 pub use add::with_tag;
-pub use args::JobCommand;
+pub use args::{InstanceListArgs, JobCommand, RollbackArgs};
 pub use fetch::{brief_path, whole_job, whole_jobs};
 
 use crate::{
@@ -29,7 +29,7 @@ use api::{
     Error, Name, Result, path,
     view::{ChangeSummary, ContainerView, JobState, JobView, ScaleRequest, UpgradeRequest},
 };
-use args::{DeleteArgs, RollbackArgs, ScaleArgs, ShowArgs, StartEmptyArgs};
+use args::{DeleteArgs, ScaleArgs, ShowArgs, StartEmptyArgs};
 use http::Method;
 use wait::{Awaited, WaitTarget, wait_and_report};
 use wire::client::Client;

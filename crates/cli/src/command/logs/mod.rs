@@ -27,10 +27,13 @@ use source::{Item, Source};
 use std::time::Duration;
 use wire::client::Client;
 
-/// Show the output of a container or job
+/// Show the output of an application, job or container
 ///
 /// A job's output is merged by time from all its instances and runs, including those that were replaced or deleted. Each server
 /// keeps the logs of removed instances for 7 days, up to 1 GiB in total.
+///
+/// The name of an application or stack stands for its jobs and containers. A job with the same name takes precedence, unless it
+/// is one of several processes of an application.
 ///
 /// With -f, new output is printed until the container has exited and will not be restarted automatically, or until the job has
 /// completed or is deleted.
@@ -76,6 +79,9 @@ pub struct LogsArgs {
     /// Output format; json prints one object per line
     #[arg(short, long, value_parser = output::format_parser(output::STREAM_FORMATS), default_value = "table")]
     pub output: output::Format,
+    /// Whether a name never stands for a stack.
+    #[arg(skip)]
+    pub ignores_stacks: bool,
 }
 
 impl LogsArgs {

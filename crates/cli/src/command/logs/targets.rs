@@ -4,10 +4,16 @@ use super::{
     LogsArgs, jobs,
     source::{Item, Source},
 };
-use crate::{managed_service::instance_state::containers_of, output::message};
+use crate::{client::named_stack, managed_service::instance_state::containers_of, output::message};
 use api::{
-    Error, Kind, Result, Target, path,
-    stream::{LogLine, job_logs::JobLogQuery},
+    Error, Kind, Result, Target,
+    object::ObjectKind,
+    path,
+    stack::StackView,
+    stream::{
+        LogLine,
+        job_logs::{JobLogQuery, MAX_JOBS},
+    },
     view::{ContainerView, JobView},
 };
 use futures_util::{StreamExt as _, future::join_all};
@@ -21,10 +27,43 @@ use wire::client::Client;
 /// Opens the logs of all targets in `args`.
 pub async fn open(client: &Client, args: &LogsArgs) -> Result<Vec<Source>> {
     let mut all = Vec::new();
-    for opened in join_all(args.targets.iter().map(|target| open_target(client, target, args))).await {
+    for opened in join_all(args.targets.iter().map(|target| open_name(client, target, args))).await {
         all.extend(opened?);
     }
     Ok(all)
+}
+
+/// Opens the logs of a stack if the name stands for one, or else those of the target.
+async fn open_name(client: &Client, text: &str, args: &LogsArgs) -> Result<Vec<Source>> {
+    // `--previous` and `--container` select something within one job.
+    let may_be_stack = !args.ignores_stacks && !args.previous && args.container.is_none();
+    let found = if may_be_stack { named_stack::find(client, text).await? } else { None };
+    let Some(view) = found else { return open_target(client, text, args).await };
+    if !named_stack::has_several_processes(&view) {
+        match open_target(client, text, args).await {
+            Err(error) if matches!(error.kind, Kind::NotFound | Kind::NotAllowed) => {}
+            opened => return opened,
+        }
+    }
+    open_stack(client, &view, args).await
+}
+
+/// Opens the logs of a stack's jobs and containers. Those of its databases and proxies would crowd out the application's.
+async fn open_stack(client: &Client, view: &StackView, args: &LogsArgs) -> Result<Vec<Source>> {
+    let (names, query, mut opened) = (named_stack::jobs(client, view).await?, args.job_query(), Vec::new());
+    for part in names.chunks(MAX_JOBS) {
+        opened.push(jobs::open(client, part, &query, BTreeMap::new()).await);
+    }
+    for name in named_stack::members(view, ObjectKind::Container) {
+        opened.push(open_container(client, name.as_str(), args).await);
+    }
+    if opened.is_empty() {
+        let name = &view.stack.name;
+        return Err(
+            Error::not_found(format!("stack {name} has no job or container")).hint(format!("see: roost stack show {name}"))
+        );
+    }
+    available(opened)
 }
 
 /// Opens the logs of one target: a container or instance, a job, or every instance of a managed service.

@@ -67,7 +67,7 @@ pub enum Command {
     },
 }
 
-/// Serve an app at a host name, or at a path below it, on a web server
+/// Serve an application at a host name, or at a path below it, on a web server
 ///
 /// With a certificate, the site is served over HTTPS on port 443, and port 80 redirects there. Certificates, limits and users
 /// apply to the whole host name, and are kept when a later command omits them. WebSockets work without a flag.

@@ -5,8 +5,11 @@ mod files;
 mod git;
 mod namespaces;
 mod show;
+mod why;
 
 pub use args::{ApplyArgs, PlanArgs, StackCommand};
+pub use show::print_view;
+pub use why::explain;
 
 use super::compose;
 use crate::{

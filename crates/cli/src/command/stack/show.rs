@@ -60,7 +60,7 @@ fn age(revision: &StackRevision) -> String {
 }
 
 /// Returns the state of the current revision, and mentions a later one that has failed.
-fn state(view: &StackView) -> String {
+pub fn state(view: &StackView) -> String {
     let current = view.stack.find_revision(view.stack.revision).map(|revision| revision.state.as_str());
     match (current, view.stack.history.last()) {
         (Some(state), Some(last)) if last.number != view.stack.revision => {
@@ -137,11 +137,16 @@ async fn containers(client: &Client, name: &Name) -> Result<Vec<ls::Row>> {
 }
 
 pub async fn show(client: &Client, name: &Name, format: Format) -> Result<()> {
-    let view = fetch(client, name).await?;
+    print_view(fetch(client, name).await?, format)
+}
+
+/// Prints a stack's state and its objects.
+pub fn print_view(view: StackView, format: Format) -> Result<()> {
     if format != Format::Table {
         return output::print_object(view, &[], format);
     }
-    let mut fields = vec![("name", name.to_string()), ("revision", view.stack.revision.to_string()), ("state", state(&view))];
+    let mut fields =
+        vec![("name", view.stack.name.to_string()), ("revision", view.stack.revision.to_string()), ("state", state(&view))];
     if let Some(revision) = view.stack.find_revision(view.stack.revision) {
         fields.push(("applied", format!("{} by {}", revision.applied, revision.actor)));
     }

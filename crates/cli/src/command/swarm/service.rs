@@ -102,7 +102,7 @@ pub async fn run(client: &Client, command: SwarmServiceCommand) -> Result<u8> {
         SwarmServiceCommand::Ps(args) => ps(client, args).await,
         SwarmServiceCommand::Logs { args, unsupported } => {
             unsupported.report()?;
-            logs::logs(client, args).await.map(|()| 0)
+            logs::logs(client, logs::LogsArgs { ignores_stacks: true, ..args }).await.map(|()| 0)
         }
     }
 }

@@ -25,7 +25,7 @@ Roost accepts Docker's names for these commands. It also accepts Docker's `conta
 ";
 
 const SHORTCUTS: &str = "## Shortcuts\n\nThese leave out the resource or the verb of a frequent command.\n";
-const SHORTCUT_WORDS: &[&str] = &["drain", "undrain", "jobs", "servers", "rollback", "scale", "upgrade"];
+const SHORTCUT_WORDS: &[&str] = &["drain", "undrain", "jobs", "servers", "scale", "upgrade"];
 
 fn table<'a>(words: impl Iterator<Item = &'a String>) -> String {
     let all = crate::definition();

@@ -69,7 +69,7 @@ fn section(command: &Command, name: &str, page: &mut String) {
 fn page() -> String {
     let all = crate::definition();
     let mut page = HEAD.to_owned() + &table(all.get_arguments().filter(|arg| arg.is_global_set()));
-    for (title, names) in crate::parser::help::GROUPS {
+    for (title, names) in crate::parser::help::groups() {
         write!(page, "\n| {title} | |\n|---|---|\n").unwrap();
         for command in names.iter().filter_map(|name| all.find_subcommand(name)) {
             writeln!(page, "| [{0}](#{0}) | {1} |", command.get_name(), escape_markdown(command.get_about())).unwrap();

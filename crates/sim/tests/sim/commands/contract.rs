@@ -274,8 +274,8 @@ fn the_output_formats_of_the_first_release_are_accepted() {
 
 /// Returns the direct subcommands that a help text lists.
 fn subcommands(help: &str, is_top_level: bool) -> Vec<&str> {
-    // The top-level help has several groups of commands, and the options follow them.
-    let first = if is_top_level { "\nCommon commands:\n" } else { "\nCommands:\n" };
+    // `help all` has several groups of commands, and the options follow them.
+    let first = if is_top_level { "\nDeploying:\n" } else { "\nCommands:\n" };
     let Some((_, list)) = help.split_once(first) else { return Vec::new() };
     let lines = list.lines().take_while(|line| !["Options:", "Arguments:"].contains(line));
     let names = lines.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
@@ -284,7 +284,8 @@ fn subcommands(help: &str, is_top_level: bool) -> Vec<&str> {
 
 /// Checks the help and the completions of a command and all commands below it. Returns the number of leaf commands.
 fn check_manuals(lab: &Lab, command: &[&str]) -> usize {
-    let help = lab.ok(&[command, &["--help"]].concat()).stdout;
+    let line = if command.is_empty() { vec!["help", "all"] } else { [command, &["--help"]].concat() };
+    let help = lab.ok(&line).stdout;
     let further = subcommands(&help, command.is_empty());
     if further.is_empty() {
         assert!(help.contains("Example: roost ") && help.contains("Usage: roost "), "{command:?}\n{help}");
@@ -296,6 +297,18 @@ fn check_manuals(lab: &Lab, command: &[&str]) -> usize {
         assert!(offered.lines().any(|line| line.split('\t').next() == Some(name)), "{command:?} {name} is not offered");
     }
     further.iter().map(|name| check_manuals(lab, &[command, &[name]].concat())).sum()
+}
+
+#[test]
+fn help_takes_a_topic_or_a_command() {
+    up(1, |lab| {
+        let docker = ok(lab, "help docker").stdout;
+        assert!(docker.contains("\n  compose ") && docker.contains("\n  swarm ") && !docker.contains("kubeconfig"), "{docker}");
+        assert!(ok(lab, "help all").stdout.contains("--project"));
+        assert!(ok(lab, "help vip").stdout.contains("Usage: roost vip"));
+        assert_eq!(ok(lab, "__complete roost help kuber").stdout, "kubernetes\n");
+        fails(lab, "help kubernets", 2, "did you mean kubernetes");
+    });
 }
 
 #[test]

@@ -69,7 +69,7 @@ const MISSING: &str = "
     volume restore nope new; volume restore v nope; volume clone nope new; volume copies nope
     volume copies v --server nope; volume failover nope; volume delete nope; volume delete v --server nope
     context use nope; context delete nope; --context nope ls; token revoke nope
-    why nope; why j/9; metrics nope; hosts delete nope.example --file FILE
+    rollback nope; rollback j 9; why nope; why j/9; metrics nope; hosts delete nope.example --file FILE
 ";
 
 /// Commands that succeed although the name does not exist. Docker does the same, and scripts rely on it.

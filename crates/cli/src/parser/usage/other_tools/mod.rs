@@ -75,7 +75,7 @@ const HINTS: &[(&str, &str)] = &[
     (concat!("create ", workload!()), ADD_JOB),
     ("create secret", "to store a secret: roost secret add <name> <file>"),
     ("create configmap|cm", "to store a config: roost config add <name> <file>"),
-    ("create ingress", "to serve an app at a host name: roost site add --help"),
+    ("create ingress", "to serve an application at a host name: roost site add --help"),
     ("create service|svc", PUBLISH),
     ("create -f|--filename", APPLY_FILES),
     ("run --replicas", ADD_JOB),

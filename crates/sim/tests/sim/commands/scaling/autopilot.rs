@@ -97,6 +97,19 @@ fn a_second_run_upgrades_and_undo_takes_it_back() {
 }
 
 #[test]
+fn the_name_of_an_application_stands_for_all_its_processes() {
+    with_webserver(1, |lab| {
+        lab.ok(&[words(&format!("{SHOP} --backup-to none -e MODE=a")), vec!["--schedule", "mail=@daily send"]].concat());
+        assert!(ok(lab, "show shop").stdout.contains("shop-mail"));
+        assert!(ok(lab, "why shop").stdout.contains("shop-mail runs on a schedule"));
+        ok(lab, "autopilot -n shop -e MODE=b -y");
+        ok(lab, "rollback shop");
+        assert_eq!(variable(lab, "shop/1", "MODE").as_deref(), Some("a"));
+        assert!(ok(lab, "stack history shop").stdout.contains("(restores revision 1)"));
+    });
+}
+
+#[test]
 fn a_run_that_is_killed_before_its_stack_exists_can_be_repeated() {
     with_tiny(1, |lab| {
         let (line, file) = (format!("{SHOP} -v /data"), lab.server("s1").layout.state().join(".config/roost/passphrases/shop"));

@@ -95,6 +95,29 @@ jobs:
 }
 
 #[test]
+fn a_name_stands_for_a_stack_unless_a_job_has_it() {
+    with_shop(|lab| {
+        lab.print("db/1", "stored");
+        lab.print("web/2", "served");
+        assert_has(&ok(lab, "logs shop").stdout, &["db/1", "stored", "web/2", "served"]);
+        assert_eq!(lab.get::<StackView>(&words("show shop")).stack.revision, 1);
+        let web = lab.json(&words("why web"));
+        assert_has(&ok(lab, "why shop").stdout, &["revision 1 is applied", web["answer"].as_str().unwrap()]);
+        run(lab, "apply", &SHOP.replace("MODE: a", "MODE: b")).assert_code(0);
+        assert_has(&lab.roost(&words("rollback shop --dry-run")).assert_code(2).stdout, &["env.MODE: b -> a"]);
+        ok(lab, "rollback shop");
+        assert_has(&ok(lab, "stack history shop").stdout, &["(restores revision 1)"]);
+
+        ok(lab, "job add tiny 1 --name shop");
+        lab.print("shop/1", "unrelated");
+        assert_eq!(ok(lab, "logs shop").stdout, "unrelated\n");
+        assert_eq!(lab.json(&words("show shop"))["count"], 1);
+        fails(lab, "rollback shop", 3, "job shop has no earlier revision");
+        assert_eq!(revision(lab), 3);
+    });
+}
+
+#[test]
 fn a_plan_names_the_job_of_a_schedule_and_of_a_missing_dependency() {
     with_tiny(1, |lab| {
         let text = "jobs: {web: {image: tiny, after: [bd]}, db: {image: tiny}, report: {image: tiny, schedule: '@daily'}}";
