@@ -27,7 +27,7 @@ const OUTAGE_TIMEOUT: Duration = Duration::from_secs(300);
 /// Upgrade Roost on all servers, without restarting containers
 ///
 /// The upgrade stops at the first server that does not come back healthy. Without arguments, this shows the latest upgrade.
-/// A dry run also uploads the file, because the leader runs it to check it.
+/// A dry run also uploads the file, because a server runs it to check it.
 ///
 /// Example: roost cluster upgrade ./roost
 #[derive(Args)]
@@ -35,6 +35,8 @@ pub struct ClusterUpgradeArgs {
     /// The new binary
     #[arg(conflicts_with_all = ["rollback", "confirm"])]
     file: Option<PathBuf>,
+    /// The same version for the other architecture, if the cluster has amd64 and arm64 servers
+    second_file: Option<PathBuf>,
     /// Go back to the previous binary
     #[arg(long, conflicts_with = "confirm")]
     rollback: bool,
@@ -68,7 +70,7 @@ fn describe(progress: &ServerProgress) -> String {
 pub async fn run(client: &Client, args: ClusterUpgradeArgs) -> Result<u8> {
     let route = format!("{PATH}?dry_run={}", args.change.dry_run);
     let changed: ChangeSummary = match &args.file {
-        Some(file) => start(client, &route, file).await?,
+        Some(file) => start(client, &route, file, args.second_file.as_deref()).await?,
         None if args.rollback => client.post(&route, &ClusterUpgradeRequest::Rollback).await?,
         None if args.confirm => client.post(&route, &ClusterUpgradeRequest::Confirm).await?,
         None => return print_status(client.get(PATH).await?, args.output).map(|()| 0),
@@ -101,22 +103,38 @@ fn require_none_skipped(servers: &std::collections::BTreeMap<Name, ServerProgres
     if details.is_empty() { Ok(()) } else { Err(Error { details, ..error }) }
 }
 
-/// Requests an upgrade, and uploads the file if the leader lacks it.
-async fn start(client: &Client, route: &str, file: &Path) -> Result<ChangeSummary> {
-    let unreadable = |error: io::Error| Error::usage(format!("cannot read {}: {error}", file.display()));
-    let metadata = fs::metadata(file).map_err(unreadable)?;
+/// Requests an upgrade, and uploads the files if the cluster lacks one.
+async fn start(client: &Client, route: &str, file: &Path, second: Option<&Path>) -> Result<ChangeSummary> {
+    let digest = digest_of(file)?;
+    let request = ClusterUpgradeRequest::Start { digest: digest.clone() };
+    let (mut route, mut uploads) = (route.to_owned(), vec![(file, digest)]);
+    if let Some(file) = second {
+        let digest = digest_of(file)?;
+        route = format!("{route}&also={digest}");
+        uploads.push((file, digest));
+    }
+    match client.post::<_, ChangeSummary>(&route, &request).await {
+        Err(error) if error.kind == Kind::NotFound => {}
+        other => return other,
+    }
+    for (file, digest) in uploads {
+        let content = tokio::fs::File::open(file).await.map_err(|error| unreadable(file, &error))?;
+        client.put_stream(&format!("{BINARIES}/{digest}"), content).await?;
+    }
+    client.post(&route, &request).await
+}
+
+fn digest_of(file: &Path) -> Result<String> {
+    let metadata = fs::metadata(file).map_err(|error| unreadable(file, &error))?;
     if !metadata.is_file() {
         return Err(Error::usage(format!("{} is not a file", file.display())));
     }
     check_size(metadata.len())?;
-    let digest = fs::File::open(file).and_then(wire::digest::sha256).map_err(unreadable)?;
-    let request = ClusterUpgradeRequest::Start { digest: digest.clone() };
-    match client.post::<_, ChangeSummary>(route, &request).await {
-        Err(error) if error.kind == Kind::NotFound => {}
-        other => return other,
-    }
-    client.put_stream(&format!("{BINARIES}/{digest}"), tokio::fs::File::open(file).await.map_err(unreadable)?).await?;
-    client.post(route, &request).await
+    fs::File::open(file).and_then(wire::digest::sha256).map_err(|error| unreadable(file, &error))
+}
+
+fn unreadable(file: &Path, error: &io::Error) -> Error {
+    Error::usage(format!("cannot read {}: {error}", file.display()))
 }
 
 /// Shows the leader's steps until it has none left.

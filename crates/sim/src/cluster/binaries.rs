@@ -1,4 +1,5 @@
-//! A simulated server's binaries. The content of one is its facts in JSON. The version `fails on s2` does not work on that server.
+//! A simulated server's binaries. The content of one is its facts in JSON, which may follow an ELF header. The version
+//! `fails on s2` does not work on that server.
 
 use super::{daemon::Daemon, handle::Handle, host::RoleHost};
 use crate::os::{self, Machine, Process};
@@ -32,8 +33,10 @@ pub struct Binaries {
 }
 
 impl Binaries {
-    pub(super) fn new(name: &Name, machine: &Rc<Machine>, role: &Rc<RoleHost>) -> Rc<Self> {
-        let running = Binary { digest: "0".repeat(64), facts: BinaryFacts::own() };
+    pub(super) fn new(name: &Name, arch: &str, machine: &Rc<Machine>, role: &Rc<RoleHost>) -> Rc<Self> {
+        let facts = BinaryFacts { arch: arch.to_owned(), ..BinaryFacts::own() };
+        let digit = if facts == BinaryFacts::own() { "0" } else { "f" };
+        let running = Binary { digest: digit.repeat(64), facts };
         let state =
             HostBinaries { stored: vec![running.clone()], running, installed_age: Span(1 << 32), uptime: Span(0), trial: None };
         let (agent, supervisor, restarted) = Default::default();
@@ -82,9 +85,13 @@ impl BinaryHost for Handle<Binaries> {
     }
 
     fn store(&self, digest: &str, content: &mut dyn Read) -> Result<()> {
-        let facts = serde_json::from_reader(content).map_err(|error| {
-            if error.is_io() { Error::unreachable(error.to_string()) } else { Error::usage(error.to_string()) }
-        })?;
+        let mut bytes = Vec::new();
+        content.read_to_end(&mut bytes).map_err(|error| Error::unreachable(error.to_string()))?;
+        let json = &bytes[bytes.iter().position(|byte| *byte == b'{').unwrap_or(0)..];
+        let facts: BinaryFacts = serde_json::from_slice(json).map_err(|error| Error::usage(error.to_string()))?;
+        if facts.arch != resolve(self)?.running().facts.arch {
+            return Err(Error::usage(format!("a binary for {} does not run here", facts.arch)));
+        }
         resolve(self)?.state.borrow_mut().stored.push(Binary { digest: digest.to_owned(), facts });
         Ok(())
     }

@@ -104,6 +104,17 @@ impl Cluster {
         Ok(joining::present(token, founding::hardware(number)?, true).await?.0)
     }
 
+    /// Joins and starts the server `s<number>` with an architecture such as `aarch64`. It is not among [`Self::servers`].
+    pub async fn join_with_architecture(&self, arch: &str, number: u8) -> Result<Server> {
+        let token: Token = self.root.send(Method::POST, path::TOKENS, &json!({ "uses": 1 })).await?;
+        let mut hardware = founding::hardware(number)?;
+        arch.clone_into(&mut hardware.facts.arch);
+        let (server, _) = joining::present(&token.token.unwrap_or_default(), hardware, true).await?;
+        server.power_on();
+        self.wait_until(async || self.all_alive().await).await?;
+        Ok(server)
+    }
+
     /// Returns the server `s<number>`.
     pub fn server(&self, number: usize) -> &Server {
         &self.servers[number - 1]

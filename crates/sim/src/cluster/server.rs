@@ -174,7 +174,7 @@ impl Server {
         let role = RoleHost::new(settings, process, manager);
         let host = Handle::new(Rc::downgrade(&role));
         let saved = role.identity().clone();
-        let binaries = Binaries::new(&name, &machine, &role);
+        let binaries = Binaries::new(&name, &facts.arch, &machine, &role);
         let options = agent::Options {
             server: name.clone(),
             manager,

@@ -15,16 +15,26 @@ use axum::{
     routing::{get, put},
 };
 use futures_util::TryStreamExt as _;
+use schemars::JsonSchema;
+use serde::Deserialize;
 use service::cluster_upgrade::ClusterUpgrades;
 use tokio_util::io::StreamReader;
 use wire::server::{Body, Json};
 
 const BINARY: &str = "/v1/cluster/binaries/{digest}";
 
+/// The query parameter for a cluster with two architectures.
+#[derive(Deserialize, JsonSchema)]
+struct SecondBinary {
+    /// With the action `start`, the digest of an uploaded binary of the same version for the other architecture.
+    also: Option<String>,
+}
+
 pub const OPERATIONS: &[Operation] = &[
     operation::get(PATH, "cluster_upgrade_status", "Show the latest upgrade of Roost").json_response::<ClusterUpgradeStatus>(),
     operation::post(PATH, "upgrade_cluster", "Start, roll back or confirm an upgrade of Roost")
         .query::<DryRun>()
+        .more_query::<SecondBinary>()
         .request_body::<ClusterUpgradeRequest>()
         .json_response::<ChangeSummary>(),
     operation::put(BINARY, "upload_binary", "Upload and check a binary of Roost").takes_bytes().json_response::<()>(),
@@ -41,9 +51,10 @@ async fn status(State(upgrades): State<ClusterUpgrades>) -> JsonResult<ClusterUp
 async fn request(
     upgrades: Acting<ClusterUpgrades>,
     Query(query): Query<DryRun>,
+    Query(second): Query<SecondBinary>,
     Body(asked): Body<ClusterUpgradeRequest>,
 ) -> JsonResult<ChangeSummary> {
-    Ok(Json(upgrades.subject.request(&upgrades.actor, &asked, query.dry_run).await?))
+    Ok(Json(upgrades.subject.request(&upgrades.actor, &asked, second.also.as_deref(), query.dry_run).await?))
 }
 
 async fn upload(State(upgrades): State<ClusterUpgrades>, Path(digest): Path<String>, body: axum::body::Body) -> JsonResult<()> {

@@ -3,11 +3,16 @@
 use super::fixtures::*;
 use api::{
     FORMAT_VERSION, Kind, Result,
-    cluster::upgrade::{BINARIES, BinaryFacts, ClusterUpgrade, ClusterUpgradeRequest as Request, ClusterUpgradeStatus, PATH},
+    cluster::upgrade::{
+        BINARIES, BinaryFacts, ClusterUpgrade, ClusterUpgradeRequest as Request, ClusterUpgradeStatus, PATH, ServerProgress,
+    },
     view::ChangeSummary,
 };
 use sim::Cluster;
 use std::io::Cursor;
+
+/// The architecture that the managers do not have, and its number in an ELF header.
+const FOREIGN: (&str, u8) = if cfg!(target_arch = "aarch64") { ("x86_64", 62) } else { ("aarch64", 183) };
 
 fn version(text: &str) -> BinaryFacts {
     BinaryFacts { version: text.to_owned(), ..BinaryFacts::own() }
@@ -22,6 +27,19 @@ async fn start(cluster: &Cluster, digit: &str, facts: BinaryFacts) -> Result<Cha
     let (digest, content) = (digit.repeat(64), Cursor::new(serde_json::to_vec(&facts).unwrap()));
     cluster.client(cluster.leader()).put_stream(&format!("{BINARIES}/{digest}"), content).await?;
     request(cluster, Request::Start { digest }).await
+}
+
+async fn upload_foreign(cluster: &Cluster, digit: &str, text: &str) -> Result<()> {
+    let mut content = b"\x7fELF".to_vec();
+    content.resize(18, 0);
+    content.extend([FOREIGN.1, 0]);
+    content.extend(serde_json::to_vec(&BinaryFacts { arch: FOREIGN.0.to_owned(), ..version(text) }).unwrap());
+    cluster.client(cluster.leader()).put_stream(&format!("{BINARIES}/{}", digit.repeat(64)), Cursor::new(content)).await
+}
+
+async fn start_both(cluster: &Cluster, first: &str, second: &str) -> Result<ChangeSummary> {
+    let route = format!("{PATH}?also={}", second.repeat(64));
+    cluster.client(cluster.leader()).post(&route, &Request::Start { digest: first.repeat(64) }).await
 }
 
 async fn status(cluster: &Cluster) -> Result<ClusterUpgradeStatus> {
@@ -97,5 +115,38 @@ fn one_manager_upgrades_itself_and_an_offline_server_follows_later() {
         assert_refused(request(cluster, Request::Rollback).await, Kind::Conflict, "is confirmed");
         cluster.server(2).power_on();
         cluster.wait_until(async || require(upgraded(cluster) == 3, "all are upgraded")).await.unwrap();
+    });
+}
+
+#[test]
+fn each_server_gets_the_binary_of_its_architecture_and_goes_back_to_its_own() {
+    sim::test_with_managers(3, 3, async |cluster| {
+        assert_refused(upload_foreign(cluster, "a", "2").await, Kind::Usage, "no such server");
+        let s4 = cluster.join_with_architecture(FOREIGN.0, 4).await.unwrap();
+        let s5 = cluster.join_with_architecture(FOREIGN.0, 5).await.unwrap();
+        let running = || {
+            let servers = cluster.servers.iter().chain([&s4, &s5]);
+            servers.filter_map(|server| server.binaries.running().digest.chars().next()).collect::<String>()
+        };
+        let done = async || wait_for_end(cluster).await.servers.values().filter(|one| **one == ServerProgress::Done).count();
+
+        start(cluster, "1", version("2")).await.unwrap();
+        assert_eq!((done().await, running().as_str()), (3, "111ff"));
+
+        for (digit, text) in [("a", "2"), ("b", "2"), ("c", "3")] {
+            upload_foreign(cluster, digit, text).await.unwrap();
+        }
+        assert_refused(request(cluster, Request::Start { digest: "a".repeat(64) }).await, Kind::Usage, "the leader needs");
+        assert_refused(start_both(cluster, "1", "0").await, Kind::Usage, "both binaries are for");
+        assert_refused(start_both(cluster, "1", "c").await, Kind::Usage, "not the same version");
+        assert_refused(start_both(cluster, "1", "d").await, Kind::NotFound, "has not been uploaded");
+        start_both(cluster, "1", "a").await.unwrap();
+        assert_eq!((done().await, running().as_str()), (5, "111aa"));
+        assert_refused(start_both(cluster, "1", "b").await, Kind::Conflict, "is not confirmed");
+
+        request(cluster, Request::Rollback).await.unwrap();
+        assert_eq!((done().await, running().as_str()), (5, "000ff"));
+        start_both(cluster, "b", "1").await.unwrap();
+        assert_eq!((done().await, running().as_str()), (5, "111bb"));
     });
 }

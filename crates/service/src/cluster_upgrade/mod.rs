@@ -1,5 +1,8 @@
 //! Upgrades of Roost itself. This module asks the servers, and carries out what [`plan::cluster_upgrade`] decides.
 
+mod architectures;
+mod binaries;
+
 use crate::{agents::Agents, managers::Managers};
 use admit::Actor;
 use api::{
@@ -9,19 +12,20 @@ use api::{
         server::Liveness,
         store_key,
         upgrade::{
-            BINARIES, Binary, ClusterUpgrade, ClusterUpgradeRequest, ClusterUpgradeStatus, HostBinaries, SELECTION,
-            ServerProgress, check_digest,
+            Binary, ClusterUpgrade, ClusterUpgradeRequest, ClusterUpgradeStatus, HostBinaries, SELECTION, ServerProgress, Trial,
+            UpgradeMode,
         },
     },
     collections::Order as _,
     object::{ObjectKind, ObjectRef},
     view::ChangeSummary,
 };
+use architectures::Pair;
 use cluster::{CachedState, Cluster, Transaction, codec::decode};
 use futures_util::future::join_all;
 use plan::cluster_upgrade::{Action, Situation, obstacle, rank, requests};
 use std::{collections::BTreeMap, time::Duration};
-use tokio::{io::AsyncRead, time::timeout};
+use tokio::time::timeout;
 use wire::client::Client;
 
 static ACTOR: Actor = Actor::system("upgrade");
@@ -31,6 +35,9 @@ const AGENT_TIMEOUT: Duration = Duration::from_secs(20);
 const COPY_TIMEOUT: Duration = Duration::from_secs(900);
 /// The most agents that are asked together.
 const MAX_ASKED: usize = 100;
+
+/// The binary that each server which has answered is to run.
+type Targets = BTreeMap<Name, Binary>;
 
 /// The upgrades of the cluster.
 #[derive(Clone)]
@@ -45,26 +52,31 @@ impl ClusterUpgrades {
         Self { cluster: cluster.clone(), agents: agents.clone(), managers: managers.clone() }
     }
 
-    /// Stores a binary on the leader's server, which checks it.
-    pub async fn upload(&self, digest: &str, content: impl AsyncRead + Send + Unpin + 'static) -> Result<()> {
-        check_digest(digest)?;
-        self.agent(self.cluster.server())?.put_stream(&format!("{BINARIES}/{digest}"), content).await
-    }
-
     /// Returns the state of the latest upgrade.
     pub async fn status(&self) -> Result<ClusterUpgradeStatus> {
         let Some(mut situation) = self.situation(&self.cluster.cached()) else { return Ok(ClusterUpgradeStatus::default()) };
         let pending = match self.cluster.is_read_only() {
             true => Some("waiting for a leader".to_owned()),
-            false => self.observe(&mut situation).await.map(|()| situation.pending())?,
+            false => self.observe(&mut situation).await.map(|_| situation.pending())?,
         };
         Ok(ClusterUpgradeStatus { upgrade: Some(situation.upgrade), pending })
     }
 
-    /// Starts, rolls back or confirms an upgrade.
-    pub async fn request(&self, actor: &Actor, request: &ClusterUpgradeRequest, dry_run: bool) -> Result<ChangeSummary> {
+    /// Starts, rolls back or confirms an upgrade. `also` is the digest of a start's binary for a second architecture.
+    pub async fn request(
+        &self,
+        actor: &Actor,
+        request: &ClusterUpgradeRequest,
+        also: Option<&str>,
+        dry_run: bool,
+    ) -> Result<ChangeSummary> {
         if let ClusterUpgradeRequest::Start { digest } = request {
-            return self.start(actor, digest, dry_run).await;
+            let mut digests = vec![digest.as_str()];
+            digests.extend(also);
+            return self.start(actor, &digests, dry_run).await;
+        }
+        if also.is_some() {
+            return Err(Error::usage("only the start of an upgrade takes the parameter also"));
         }
         let format = self.stored_format().await?;
         let changed = self.cluster.transact(actor, dry_run, |txn| {
@@ -82,16 +94,29 @@ impl ClusterUpgrades {
         changed.await
     }
 
-    async fn start(&self, actor: &Actor, digest: &str, dry_run: bool) -> Result<ChangeSummary> {
-        check_digest(digest)?;
-        let own = self.ask(self.cluster.server()).await?;
-        let new = own.stored.iter().find(|binary| binary.digest == digest);
-        let new = new.ok_or_else(|| Error::not_found(format!("binary {digest} has not been uploaded to the leader")))?;
-        requests::check_format(new, self.stored_format().await?)?;
-        let notes = if dry_run { self.preview(new).await } else { Vec::new() };
+    async fn start(&self, actor: &Actor, digests: &[&str], dry_run: bool) -> Result<ChangeSummary> {
+        let given = self.uploaded(digests).await?;
+        let format = self.stored_format().await?;
+        for pair in &given {
+            requests::check_format(&pair.new, format)?;
+        }
+        let stored = self.stored_pairs().await?;
+        let decide = |cached: &CachedState| {
+            let last = self.situation(cached);
+            let known = last.as_ref().map(|last| architectures::pairs_of(&last.upgrade, &stored)).unwrap_or_default();
+            architectures::start(last.as_ref(), &known, &given, now())
+        };
+        let mut notes = Vec::new();
+        if dry_run {
+            let (fresh, pairs) = decide(&self.cluster.cached())?;
+            notes = self.preview(&fresh, &pairs).await;
+        }
         let started = self.cluster.transact(actor, dry_run, |txn| {
-            let fresh = requests::start(self.situation(&txn.cached()).as_ref(), new, &own.running, now())?;
-            self.stage(txn, &fresh, format!("upgrade the cluster from {} to {new}", fresh.previous))?;
+            let (fresh, pairs) = decide(&txn.cached())?;
+            self.stage(txn, &fresh, format!("upgrade the cluster from {} to {}", fresh.previous, fresh.new))?;
+            if pairs != architectures::pairs_of(&fresh, &stored) {
+                txn.put_at(architectures::KEY, &pairs)?;
+            }
             txn.notes(notes.iter().cloned());
             Ok(())
         });
@@ -99,17 +124,21 @@ impl ClusterUpgrades {
     }
 
     /// Returns a line for each server, in the order of the upgrade.
-    async fn preview(&self, new: &Binary) -> Vec<String> {
+    async fn preview(&self, upgrade: &ClusterUpgrade, pairs: &[Pair]) -> Vec<String> {
         let state = self.cluster.state_with_liveness().await;
         let mut names = Vec::from_iter(state.servers.keys().cloned());
         names.order_by_key(|name| rank(&state, self.cluster.server(), name));
         let online = Vec::from_iter(names.iter().filter(|name| state.liveness(name) == Liveness::Alive).cloned());
         let hosts = self.ask_all(&online).await;
-        let line = |name: &Name| match hosts.get(name).map(|host| (obstacle(name, host, new), host)) {
-            Some((Some(why), _)) => format!("skip {name}: {why}"),
-            Some((_, Ok(host))) if host.running == *new => format!("{name} runs it already"),
-            Some((_, Ok(host))) => format!("upgrade {name} from {}", host.running),
-            _ => format!("upgrade {name} when it answers"),
+        let line = |name: &Name| {
+            let pair = state.servers.get(name).and_then(|server| architectures::find(pairs, &server.facts.arch));
+            let new = pair.map_or(&upgrade.new, |pair| &pair.new);
+            match hosts.get(name).map(|host| (obstacle(name, host, new), host)) {
+                Some((Some(why), _)) => format!("skip {name}: {why}"),
+                Some((_, Ok(host))) if host.running == *new => format!("{name} runs it already"),
+                Some((_, Ok(host))) => format!("upgrade {name} from {}", host.running),
+                _ => format!("upgrade {name} when it answers"),
+            }
         };
         names.iter().map(line).collect()
     }
@@ -132,31 +161,34 @@ impl ClusterUpgrades {
             self.cluster.restart();
             return Ok(false);
         }
-        self.observe(&mut situation).await?;
+        let targets = self.observe(&mut situation).await?;
         let actions = situation.next_actions();
-        let taken: Vec<_> = actions.iter().map(|(name, action)| self.take(name, action, situation.upgrade.target())).collect();
+        let (recorded, mode) = (situation.upgrade.target(), situation.upgrade.mode);
+        let taken: Vec<_> =
+            actions.iter().map(|(name, action)| self.take(name, action, targets.get(name).unwrap_or(recorded), mode)).collect();
         let taken = join_all(taken).await;
         let mut fresh = situation.conclusion().unwrap_or_else(|| situation.upgrade.clone());
         for ((name, _), outcome) in actions.iter().zip(&taken) {
             fresh.servers.extend(outcome.clone().ok().flatten().map(|progress| (name.clone(), progress)));
         }
         if fresh != situation.upgrade {
-            self.cluster.transact_now(&ACTOR, false, |txn| stage_progress(txn, &cached, &fresh)).await?;
+            self.cluster.transact_now(&ACTOR, false, |txn| stage_progress(txn, &cached, &fresh, &targets)).await?;
         }
         taken.into_iter().find_map(Result::err).map_or(Ok(!actions.is_empty()), Err)
     }
 
     /// Returns the server's progress, if it has changed.
-    async fn take(&self, name: &Name, action: &Action, target: &Binary) -> Result<Option<ServerProgress>> {
+    async fn take(&self, name: &Name, action: &Action, target: &Binary, mode: UpgradeMode) -> Result<Option<ServerProgress>> {
+        let of_target = |trial: &Trial| Trial { digest: target.digest.clone(), since: trial.since };
         match action {
             Action::Record(progress) => return Ok(Some(progress.clone())),
             Action::Wait(_) => {}
             Action::StartTrial(trial) => {
                 self.cluster.confirm_leadership().await?;
-                self.agent(name)?.put::<_, ()>(SELECTION, trial).await?;
+                self.agent(name)?.put::<_, ()>(SELECTION, &of_target(trial)).await?;
             }
-            Action::Accept(trial) => self.agent(name)?.post::<_, ()>(SELECTION, trial).await?,
-            Action::Copy => match timeout(COPY_TIMEOUT, self.copy(name, target))
+            Action::Accept(trial) => self.agent(name)?.post::<_, ()>(SELECTION, &of_target(trial)).await?,
+            Action::Copy => match timeout(COPY_TIMEOUT, self.copy(name, target, mode))
                 .await
                 .unwrap_or(Err(Error::failed("it took too long")))
             {
@@ -169,36 +201,24 @@ impl ClusterUpgrades {
         Ok(None)
     }
 
-    /// Sends a binary from the first manager's server that has it. The leader relays it, because it can reach every agent.
-    async fn copy(&self, to: &Name, binary: &Binary) -> Result<()> {
-        let (state, path) = (self.cluster.state(), format!("{BINARIES}/{}", binary.digest));
-        let mut sources =
-            Vec::from_iter(state.servers.values().filter(|server| server.manager).map(|server| server.name.clone()));
-        sources.retain(|name| state.liveness(name) != Liveness::Lost);
-        sources.order_by_key(|name| name != self.cluster.server());
-        let mut failure = Error::not_found(format!("no manager has {binary}; upgrade with its file"));
-        for source in &sources {
-            let opened = self.agent(source)?.download(&path).await;
-            match opened {
-                Ok(content) => return self.agent(to)?.put_stream(&path, content).await,
-                Err(error) if error.kind == Kind::Unreachable => failure = error,
-                Err(_) => {}
-            }
-        }
-        Err(failure)
-    }
-
     fn situation(&self, cached: &CachedState) -> Option<Situation> {
         Some(Situation::new(cached.upgrade.as_deref()?, &cached.state, self.cluster.server(), now()))
     }
 
-    async fn observe(&self, situation: &mut Situation) -> Result<()> {
+    async fn observe(&self, situation: &mut Situation) -> Result<Targets> {
         situation.hosts = self.ask_all(&situation.servers_to_ask()).await;
-        if !situation.hosts.is_empty() {
-            let members = self.managers.status().await?.members;
-            situation.members = members.into_iter().map(|member| (member.server, member.state)).collect();
+        let mut targets = Targets::new();
+        if situation.hosts.is_empty() {
+            return Ok(targets);
         }
-        Ok(())
+        let members = self.managers.status().await?.members;
+        situation.members = members.into_iter().map(|member| (member.server, member.state)).collect();
+        let pairs = architectures::pairs_of(&situation.upgrade, &self.stored_pairs().await?);
+        for (name, answer) in &mut situation.hosts {
+            let target = answer.as_mut().ok().and_then(|host| architectures::translate(&situation.upgrade, &pairs, host));
+            targets.extend(target.map(|target| (name.clone(), target)));
+        }
+        Ok(targets)
     }
 
     async fn ask_all(&self, names: &[Name]) -> BTreeMap<Name, Result<HostBinaries>> {
@@ -218,6 +238,11 @@ impl ClusterUpgrades {
         Ok(self.agents.of(&self.cluster.state(), name)?.with_timeout(AGENT_TIMEOUT))
     }
 
+    async fn stored_pairs(&self) -> Result<Vec<Pair>> {
+        let entry = self.cluster.get(architectures::KEY).await?;
+        Ok(entry.map(|entry| decode::<Vec<Pair>>(architectures::KEY, &entry.value)).transpose()?.unwrap_or_default())
+    }
+
     async fn stored_format(&self) -> Result<u32> {
         let entry = self.cluster.get(store_key::FORMAT).await?;
         Ok(entry.map(|entry| decode(store_key::FORMAT, &entry.value)).transpose()?.unwrap_or(1))
@@ -229,11 +254,11 @@ fn now() -> Timestamp {
 }
 
 /// Stages the outcome of a pass that began in the state `before`, unless a request has changed the record since.
-fn stage_progress(txn: &mut Transaction, before: &CachedState, fresh: &ClusterUpgrade) -> Result<()> {
+fn stage_progress(txn: &mut Transaction, before: &CachedState, fresh: &ClusterUpgrade, targets: &Targets) -> Result<()> {
     let Some(stored) = txn.cached().upgrade.filter(|stored| Some(stored) == before.upgrade.as_ref()) else { return Ok(()) };
     for (name, progress) in fresh.servers.iter().filter(|(name, progress)| stored.servers.get(*name) != Some(*progress)) {
         let message = match progress {
-            ServerProgress::Done => format!("runs Roost {}", fresh.target()),
+            ServerProgress::Done => format!("runs Roost {}", targets.get(name).unwrap_or(fresh.target())),
             ServerProgress::Skipped { reason } => format!("is skipped by the upgrade: {reason}"),
             ServerProgress::Failed { reason } => format!("has stopped the upgrade: {reason}"),
             ServerProgress::Waiting | ServerProgress::Restarting { .. } => continue,
