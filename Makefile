@@ -16,6 +16,10 @@ TRIPLE := $(shell uname -m)-unknown-linux-gnu
 TARGET_DIR := $(if $(CARGO_TARGET_DIR),$(CARGO_TARGET_DIR),target)
 RELEASE := $(TARGET_DIR)/$(TRIPLE)/release/roost
 DEBUG := $(TARGET_DIR)/debug/roost
+# The cross build's directory, and the binaries of a release. An arm64 machine builds only its own.
+ARM64 := $(TARGET_DIR)/aarch64-unknown-linux-gnu
+CROSS := $(findstring x86_64,$(TRIPLE))
+DIST := $(RELEASE) $(if $(CROSS),$(ARM64)/release/roost)
 # Coverage instrumentation for libFuzzer. It uses the compiler's own pass, which also works on stable Rust. `--target` keeps it
 # out of build scripts and macros.
 COVERAGE := -Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 -Cllvm-args=-sanitizer-coverage-inline-8bit-counters \
@@ -46,10 +50,10 @@ HAS_HELM := $(or $(ROOST_KUBE_TOOLS),$(shell command -v micromamba))
 STEP := .ci/step
 
 .DEFAULT_GOAL := help
-.PHONY: help packages browser vm helm kube-tools releases build lint check test test-long areas sim audit conformance fuzz demo screenshot bench deb install uninstall fmt clean
+.PHONY: help packages browser vm vm-arm64 helm kube-tools releases build build-arm64 lint check test test-long areas sim audit conformance fuzz demo screenshot bench deb dist install uninstall fmt clean
 
 help: ## List the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-11s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 packages: ## Install the missing packages from packages.txt
 	@.ci/packages packages.txt
@@ -59,6 +63,12 @@ browser: packages ## Install the npm packages that drive Chromium in tests
 
 vm: packages ## Fetch the parts of the virtual machine that some tests run in
 	@.ci/vm $(TARGET_DIR)/vm
+
+# The old binary is removed first, so that the test cannot pass with it after a failed build.
+vm-arm64: vm ## Fetch the emulator and build the debug binary for the long test of arm64
+	@rm -f $(ARM64)/debug/roost
+	@.ci/vm $(TARGET_DIR)/vm/arm64 arm64
+	dist/build-arm64 $(TARGET_DIR)/rust-std $(LOCKED)
 
 helm:
 	@[[ -n "$(ROOST_KUBE_TOOLS)" || -z "$(HAS_HELM)" ]] || .ci/kubernetes/tools $(HELM_PREFIX) helm
@@ -78,6 +88,9 @@ build: ## Build the static release binary
 		-C relocation-model=static $(MERGE)
 	@if ldd $(RELEASE) 2>&1 | grep -F '=>'; then echo "$(RELEASE) needs the libraries above: it should be static" >&2 && exit 1; fi
 	@echo "$(RELEASE): static, $$(du -h $(RELEASE) | cut -f1)"
+
+build-arm64: ## Cross-compile the static release binary for arm64
+	dist/build-arm64 $(TARGET_DIR)/rust-std --release $(LOCKED)
 
 # Clippy acts as the compiler, so linting needs no separate pass. Running `cargo clippy` after a build would check every
 # dependency again. Clippy skips optimisations, so the release build uses plain rustc.
@@ -114,7 +127,8 @@ test: ## Check everything: what make check does, script linters, kernel tests an
 test-long: packages browser vm kube-tools build ## Run the long tests that make test skips (AREA=storage selects a subject, and ONLY=name some tests; ALL=1 adds the long forms of the others)
 	@cargo nextest --version >/dev/null 2>&1 || { echo "make test-long needs cargo-nextest: cargo install --locked cargo-nextest" >&2 && exit 1; }
 	@selected=$$(RUSTC_WORKSPACE_WRAPPER=$(CURDIR)/.ci/lint cargo nextest list $(LONG)); \
-		[[ $$selected != *previous_release::* ]] || $(MAKE) releases
+		[[ $$selected != *previous_release::* ]] || $(MAKE) releases; \
+		[[ $$selected != *the_package_on_arm64* ]] || $(MAKE) vm-arm64 || echo "the test of arm64 will fail" >&2
 	@RUSTC_WORKSPACE_WRAPPER=$(CURDIR)/.ci/lint ROOST_BIN=$(abspath $(RELEASE)) ROOST_LONG=1 ROOST_KUBE_TOOLS=$(KUBE_TOOLS) \
 		$(STEP) "long tests" cargo nextest run --test-threads $(TESTS) $(LONG)
 	@$(if $(strip $(SKIP)),echo "This machine cannot run these tests: $(filter-out --skip,$(SKIP))")
@@ -182,6 +196,9 @@ bench: packages kube-tools build ## Benchmark the planner, Compose files, user-s
 
 deb: $(if $(BINARY),,build) ## Build the Debian package (BINARY packages that file instead of building one; REVISION sets the package's revision)
 	@dist/debian/build "$(or $(BINARY),$(RELEASE))" $(TARGET_DIR)/debian $(REVISION)
+
+dist: $(if $(BINARY),,build $(if $(CROSS),build-arm64)) ## Write the packages, binaries, lists of dependencies and checksums for amd64 and arm64 (BINARY names one or two existing binaries; REVISION as for deb)
+	@dist/release $(TARGET_DIR) $(or $(REVISION),1) $(or $(BINARY),$(DIST))
 
 install: build ## Install the binary, systemd unit, completions and man pages (PREFIX, DESTDIR)
 	@.ci/packages packages.txt Running

@@ -6,7 +6,7 @@
 # ROOST=<path> uses that binary; `make demo` builds one and does so. Needs root, etcd, curl, dig and jq.
 set -euo pipefail
 
-ROOST=$(realpath "${ROOST:-$(dirname "$0")/../target/x86_64-unknown-linux-gnu/release/roost}")
+ROOST=$(realpath "${ROOST:-$(dirname "$0")/../target/$(uname -m)-unknown-linux-gnu/release/roost}")
 SANDBOX=demo
 export ROOST_SOCKET=/var/lib/roost-sandbox/$SANDBOX/s1/run/roost/api.sock
 work=$(mktemp -d)

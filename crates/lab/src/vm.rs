@@ -74,8 +74,19 @@ impl Vm {
 
     /// Returns a QEMU command without machine options, for tests that boot their own system.
     pub fn qemu(&self) -> Command {
-        let root = self.parts.join("root");
-        let own = root.join("usr/bin/qemu-system-x86_64");
+        Self::unpacked_qemu(&self.parts.join("root"), "qemu-system-x86_64")
+    }
+
+    /// Like [`Self::qemu`], for an arm64 machine. `make vm-arm64` fetches the emulator.
+    pub fn qemu_arm64(&self) -> Command {
+        let mut command = Self::unpacked_qemu(&self.parts.join("arm64/root"), "qemu-system-aarch64");
+        // This processor has no pointer authentication, which is slow to emulate.
+        command.args(["-machine", "virt", "-cpu", "cortex-a72"]);
+        command
+    }
+
+    fn unpacked_qemu(root: &Path, program: &str) -> Command {
+        let own = root.join("usr/bin").join(program);
         let share = root.join("usr/share");
         // `setpriv --pdeathsig` kills QEMU if the test is killed.
         let mut command = Command::new("setpriv");
@@ -86,7 +97,7 @@ impl Vm {
                 command.env("LD_LIBRARY_PATH", std::env::join_paths(libraries).unwrap_or_default());
                 command.arg(own).arg("-L").arg(share.join("qemu")).arg("-L").arg(share.join("seabios"))
             }
-            false => command.arg("qemu-system-x86_64"),
+            false => command.arg(program),
         };
         command
     }

@@ -24,11 +24,28 @@ impl DebianVm {
 
     /// Like [`Self::boot`], but first calls `add_files` with the sandbox and the directory that becomes the second disk.
     pub fn boot_with(release: &str, revisions: &[&str], add_files: impl FnOnce(&Lab, &Path)) -> Self {
-        let parts = format!("{}/debian-{release}", env!("CARGO_TARGET_TMPDIR"));
-        host_command(&[&format!("{REPOSITORY}/.ci/vm-debian"), &parts, release]).run().assert_code(0);
-        let (lab, tap, mut qemu) = (Lab::with_tiny(1), format!("labvm{}", std::process::id()), Vm::new().qemu());
+        Self::boot_on("amd64", release, |lab, given| {
+            revisions.iter().for_each(|revision| drop(build_package(given, revision, "none")));
+            add_files(lab, given);
+        })
+    }
+
+    /// Boots an arm64 machine. Its second disk holds revision 1 of the package, with the binary of `make vm-arm64`.
+    pub fn boot_arm64(release: &str) -> Self {
+        let program = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("aarch64-unknown-linux-gnu/debug/roost");
+        assert!(program.exists(), "{} is missing: run make vm-arm64", program.display());
+        Self::boot_on("arm64", release, |_, given| drop(build_package_of(&program, given, "1", "none")))
+    }
+
+    fn boot_on(architecture: &str, release: &str, add_files: impl FnOnce(&Lab, &Path)) -> Self {
+        let (mut qemu, console, suffix) = match architecture {
+            "arm64" => (Vm::new().qemu_arm64(), "ttyAMA0", "-arm64"),
+            _ => (Vm::new().qemu(), "ttyS0", ""),
+        };
+        let parts = format!("{}/debian-{release}{suffix}", env!("CARGO_TARGET_TMPDIR"));
+        host_command(&[&format!("{REPOSITORY}/.ci/vm-debian"), &parts, release, architecture]).run().assert_code(0);
+        let (lab, tap) = (Lab::with_tiny(1), format!("labvm{}", std::process::id()));
         let folder = lab.files().display();
-        revisions.iter().for_each(|revision| drop(build_package(&lab.files().join("given"), revision, "none")));
         fs::create_dir_all(lab.files().join("given")).unwrap();
         add_files(&lab, &lab.files().join("given"));
         let pack = "cd $0; cp tiny.tar given; mkfs.ext4 -q -d given disk 1G";
@@ -39,7 +56,7 @@ impl DebianVm {
              -netdev user,id=out,net=192.168.76.0/24,ipv6=off -device virtio-net-pci,netdev=out,romfile=
              -netdev tap,id=lab,ifname={tap},script=no,downscript=no -device virtio-net-pci,netdev=lab,romfile="
         )));
-        qemu.args(["-append", "root=/dev/vda rw console=ttyS0 net.ifnames=0 norandmaps mitigations=off quiet"]);
+        qemu.args(["-append", &format!("root=/dev/vda rw console={console} net.ifnames=0 norandmaps mitigations=off quiet")]);
         let mut emulator = TestCommand::new(qemu).start();
         eventually(LONG_TIMEOUT, "Debian boots", || {
             assert!(emulator.is_running() && !emulator.stdout().contains("panic"), "{}{}", emulator.stdout(), emulator.stderr());
@@ -95,9 +112,13 @@ impl DebianVm {
 
 /// Builds the Debian package of the binary under test in a directory, and returns the package's path.
 pub fn build_package(folder: &Path, revision: &str, compression: &str) -> String {
+    build_package_of(&binary(), folder, revision, compression)
+}
+
+fn build_package_of(program: &Path, folder: &Path, revision: &str, compression: &str) -> String {
     let build = host_command(&[
         &format!("{REPOSITORY}/dist/debian/build"),
-        binary().to_str().unwrap(),
+        program.to_str().unwrap(),
         folder.to_str().unwrap(),
         revision,
     ]);

@@ -79,6 +79,22 @@ fn the_package_on_debian_13() {
     install_upgrade_and_purge("trixie");
 }
 
+#[test]
+#[ignore = "long: Roost is cross-compiled, and Debian 12 for arm64 is made and booted under emulation"]
+fn the_package_on_arm64() {
+    let debian = DebianVm::boot_arm64("bookworm");
+    debian.install_and_start();
+    assert_eq!(debian.sh("dpkg-query --show --showformat '${Architecture}' roost"), "arm64");
+    // The program in `tiny` is the host's, so the machine makes an image with its own.
+    debian.sh("apt-get download busybox-static; dpkg-deb --extract busybox-static_*.deb busybox");
+    debian.sh("mkdir page; tar -C page -xf /mnt/tiny.tar; cp busybox/bin/busybox page/bin; tar -C page -cf page.tar .");
+    debian.sh("roost image import page.tar --name page");
+    debian.sh("roost run -d web page -p 8080:80 -- /bin/httpd -f -h /www");
+    eventually(TIMEOUT, "the page is served", || debian.lab.curl(&format!("http://{ADDRESS}:8080")).text() == "tiny");
+    assert_eq!(debian.sh("roost exec web -- /bin/busybox uname -m"), "aarch64");
+    assert_eq!(debian.sh("roost exec web -- /bin/busybox grep Seccomp: /proc/1/status"), "Seccomp:\t2");
+}
+
 fn install_upgrade_and_purge(release: &str) {
     let debian = DebianVm::boot(release, &["1", "2"]);
     debian.install_and_start();

@@ -26,7 +26,7 @@ pub(super) fn translate(entry: Entry, name: Name, report: &mut Report) -> Contai
     let service = entry.service;
     let image = ImageRef { name: names::image_of(entry.project, entry.name), digest: None };
     let (health, image_pace) = health(entry);
-    if !matches!(service.platform.split('/').next(), Some("" | "linux" | "amd64" | "x86_64" | "arm64")) {
+    if !matches!(service.platform.split('/').next(), Some("" | "linux" | "amd64" | "x86_64" | "arm64" | "aarch64")) {
         report.refuse(entry.at(&["platform"]), "Roost runs only images for Linux");
     }
     ContainerTemplate {
