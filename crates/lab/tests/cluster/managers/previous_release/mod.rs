@@ -1,5 +1,7 @@
 //! Upgrades a cluster that an earlier release runs, grows it to three managers and shrinks it, all under load.
 
+mod three_managers;
+
 use super::{
     fixture::{Cluster, MANAGERS, SITE, TIMEOUT},
     lost_server::start_load,
@@ -41,6 +43,14 @@ fn create_cluster(cluster: &Cluster, binary: &str) {
     }
 }
 
+/// Restarts Roost on a server without systemd, and leaves the containers running.
+fn restart_daemon(cluster: &Cluster, server: &str, binary: &str) {
+    let daemon = cluster.lab.roost_process(server, "daemon").unwrap();
+    daemon.signal(Signal::SIGTERM);
+    eventually(TIMEOUT, "the daemon ends", || !daemon.is_alive());
+    cluster.exec(server, &format!("{binary} up -d")).assert_code(0);
+}
+
 /// Returns the containers' programs. Call it without load, because httpd forks for each request.
 fn programs(lab: &Lab) -> Vec<Process> {
     let is_program = |one: &Process| one.argv.first().is_some_and(|name| name == "/bin/httpd" || name == "/bin/sleep");
@@ -77,10 +87,7 @@ fn upgrade_grow_and_shrink(release: &Release) {
 
     install(lab::binary(), Path::new(&binary));
     for server in MANAGERS {
-        let daemon = cluster.lab.roost_process(server, "daemon").unwrap();
-        daemon.signal(Signal::SIGTERM);
-        eventually(TIMEOUT, "the daemon ends", || !daemon.is_alive());
-        cluster.exec(server, &format!("{binary} up -d")).assert_code(0);
+        restart_daemon(cluster, server, &binary);
         cluster.instances(server, "site");
     }
     assert_eq!(manager_format(), api::FORMAT_VERSION);
