@@ -75,6 +75,11 @@ impl Agents {
             false => self.callback_client(address, &server.name)?,
         };
         clients.insert(server.name.clone(), (route, client.clone()));
+        // Drop the clients of deleted servers. The condition avoids a scan for each new client of a large cluster.
+        let state = self.cluster.state();
+        if clients.len() > state.servers.len() {
+            clients.retain(|name, _| state.servers.contains_key(name));
+        }
         Ok(client)
     }
 
@@ -104,5 +109,31 @@ pub fn with_server_name(server: &Name, error: Error) -> Error {
         Error { message: format!("server {server} does not answer"), details: vec![error.message], ..error }
     } else {
         error
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::Duration;
+    use wire::identity::{Authority, Subject};
+
+    #[tokio::test]
+    async fn the_clients_of_deleted_servers_do_not_accumulate() {
+        let cluster = cluster::sample::cluster().await;
+        let [kept, deleted, added] = ["s1", "s2", "s3"].map(|name| name.parse::<Name>().unwrap());
+        let identity = Authority::create("home").unwrap().issue(&Subject::Server(kept.clone()), Duration::from_secs(60), &[]);
+        let agents = Agents::new(&cluster, identity.unwrap());
+        for server in [&kept, &deleted] {
+            assert!(agents.of(&cluster.state(), server).is_ok());
+        }
+        cluster.cache().update(|cached| {
+            let mut server = cached.state.servers.remove(&deleted).unwrap();
+            Arc::make_mut(&mut server).name = added.clone();
+            cached.state.servers.insert(added.clone(), server);
+        });
+        assert!(agents.of(&cluster.state(), &added).is_ok());
+        let clients = agents.clients.lock().unwrap();
+        assert_eq!([kept, deleted, added].map(|server| clients.contains_key(&server)), [true, false, true]);
     }
 }

@@ -137,6 +137,8 @@ fn run(
             slots.iter().for_each(|slot| rotate_log(&slot.log));
             measured = now;
         }
+        // Without systemd, this file is the supervisor's own standard error.
+        rotate_log(&log_dir.join("daemon.log"));
         reap_orphans(slots)?;
         if wait(slots, Some(signals), next_wakeup(slots, now))?
             && let Some(signal) = signals.read_signal()?.filter(|signal| signal.ssi_signo != RELOAD as u32)

@@ -240,3 +240,15 @@ fn a_large_log_is_rotated_while_it_is_open_for_writing() {
     assert_eq!(fs::read(&log).unwrap(), b"next");
     assert_eq!(fs::metadata(dir.path().join("a.log.1")).unwrap().len(), MAX_LOG_BYTES + 1);
 }
+
+#[test]
+fn the_daemons_own_log_is_rotated() {
+    let run = start(vec![shell("idle", "echo started; exec sleep 60")]);
+    run.wait_lines("idle.log", 1);
+    let log = File::create(run.dir.path().join("daemon.log")).unwrap();
+    log.set_len(MAX_LOG_BYTES + 1).unwrap();
+    run.signal(RELOAD);
+    run.wait_lines("daemon.log.1", 1);
+    run.stop().unwrap();
+    assert_eq!(log.metadata().unwrap().len(), 0);
+}
