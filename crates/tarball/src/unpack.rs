@@ -47,6 +47,12 @@ pub trait Destination {
     fn map_path(&self, path: PathBuf) -> Option<PathBuf> {
         Some(path)
     }
+
+    /// Lets the destination apply a directory's entry to the directory that was already at `path`, which the unpacker leaves
+    /// unchanged. It is called after every such entry, so `path` may also be a new directory or a symbolic link.
+    fn update_directory(&self, _path: &Path, _entry: &Entry) -> nix::Result<()> {
+        Ok(())
+    }
 }
 
 /// An error from unpacking an archive.
@@ -150,7 +156,10 @@ impl Unpacker<'_> {
         let location = Location { parent: at, name, path };
         let done = match entry.kind {
             Kind::File => return self.unpack_file(location, entry, &meta, data),
-            Kind::Directory => return self.unpack_directory(location, meta),
+            Kind::Directory => {
+                self.unpack_directory(location, meta)?;
+                self.destination.update_directory(path, entry)
+            }
             Kind::Symlink if entry.link.is_empty() => {
                 return Err(UnpackError::Refused(format!("{:?}, a link with an empty target", path.display().to_string())));
             }

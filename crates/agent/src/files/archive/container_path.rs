@@ -55,7 +55,7 @@ impl ContainerPath {
         read.map_err(|error| Error::usage(format!("the archive cannot be read: {error}")))?;
         let mut whole = start.as_slice().chain(archive);
         let archive: &mut dyn Read = if start == GZIP { &mut flate2::read::MultiGzDecoder::new(whole) } else { &mut whole };
-        unpack_with(&self.root()?, &self.mounts, &self.query.path, archive)
+        unpack_with(&self.root()?, Some(self.mounts.as_slice()), &self.query.path, archive)
     }
 
     fn root(&self) -> Result<Root> {

@@ -170,3 +170,38 @@ fn owners_are_mapped_in_a_user_namespace_as_root() {
     // An id outside the mapped range maps to the overflow id.
     assert_eq!(mapped().host_id(70_000), 100_000 + OVERFLOW_ID);
 }
+
+#[test]
+fn only_cp_sets_the_owner_and_mode_of_existing_directories_and_never_of_a_links_target_as_root() {
+    let here = Fixture::new();
+    let directories = ["root/etc", "data", "unseen", "fixed", "root/data"];
+    for directory in directories {
+        fs::create_dir_all(here.path(directory)).unwrap();
+        fs::set_permissions(here.path(directory), fs::Permissions::from_mode(0o755)).unwrap();
+        std::os::unix::fs::chown(here.path(directory), Some(7), Some(7)).unwrap();
+    }
+    symlink("/etc", here.path("root/to-etc")).unwrap();
+    symlink("/data", here.path("root/to-data")).unwrap();
+    // The mount points of the last two do not exist yet.
+    let mounts = ["data", "unseen", "fixed"].map(|name| driver::runtime::MountRun {
+        subpath: None,
+        source: here.path(name),
+        target: format!("/{name}"),
+        read_only: name == "fixed",
+    });
+    let root = here.root().with_root_id(100_000);
+    let archive = |name: &str| single_entry_archive(name, EntryType::Directory, "");
+    let cp = |name: &str| super::unpack::unpack_with(&root, Some(mounts.as_slice()), "/", Cursor::new(archive(name))).unwrap();
+    let found =
+        || directories.map(|path| fs::metadata(here.path(path)).unwrap()).map(|own| (own.uid(), own.gid(), own.mode() & 0o7777));
+    let unchanged = (7, 7, 0o755);
+
+    here.unpack("/", &archive("etc/")).unwrap();
+    cp("to-etc/");
+    cp("to-data/");
+    assert_eq!(found(), [unchanged; 5]);
+    for name in ["etc/", "data/", "unseen/", "fixed/"] {
+        cp(name);
+    }
+    assert_eq!(found(), [(100_000, 100_000, 0o640), (0, 0, 0o640), (0, 0, 0o640), unchanged, unchanged]);
+}
