@@ -11,7 +11,7 @@ use api::{
 };
 use serde::{Deserialize, Serialize};
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     sync::Arc,
 };
 use store::{Event, Revision};
@@ -59,11 +59,14 @@ impl Actors {
     }
 }
 
-/// Returns a line of the feed. If all its changes name the same actor, the line names it instead.
-pub fn change_set(revision: Revision, mut actor: Option<String>, mut changes: Vec<ObjectChange>) -> ChangeSet {
-    if actor.is_none() && changes.iter().all(|change| change.actor == changes[0].actor) {
-        changes.iter_mut().for_each(|change| actor = change.actor.take());
+/// Returns a line of the feed, which lists the actors that its changes name, or else names `actor`. The changes keep their actors
+/// only if there are several.
+pub fn change_set(revision: Revision, actor: Option<String>, mut changes: Vec<ObjectChange>) -> ChangeSet {
+    let named = Vec::from_iter(changes.iter().filter_map(|change| change.actor.clone()).collect::<BTreeSet<_>>());
+    if named.len() == 1 {
+        changes.iter_mut().for_each(|change| change.actor = None);
     }
+    let actor = if named.is_empty() { actor } else { Some(named.join(", ")) };
     ChangeSet { revision, actor, changes }
 }
 
@@ -88,13 +91,30 @@ impl Touched {
 
 /// The changes of the cluster's stored objects.
 #[derive(Default)]
-pub struct Feed(watch::Sender<Log>);
+pub struct Feed {
+    log: watch::Sender<Log>,
+    /// Each [`SeparateActors`] holds a reference.
+    separating: Arc<()>,
+}
+
+/// While this exists, only the transactions of one actor share a commit, so that each line of the feed has one actor.
+pub struct SeparateActors {
+    _count: Arc<()>,
+}
 
 impl Feed {
+    pub fn separate_actors(&self) -> SeparateActors {
+        SeparateActors { _count: Arc::clone(&self.separating) }
+    }
+
+    pub(crate) fn separates_actors(&self) -> bool {
+        Arc::strong_count(&self.separating) > 1
+    }
+
     /// Records a store event that turned the state `before` into `after`. Watchers wake only if objects have changed.
     pub(crate) fn record(&self, touched: Touched, before: &ClusterState, after: &CachedState) {
         let (revision, last_change) = (after.state.revision, after.revisions.get(store_key::LAST_CHANGE).copied().unwrap_or(0));
-        self.0.send_if_modified(|log| {
+        self.log.send_if_modified(|log| {
             let has_missed = std::mem::replace(&mut log.last_change, last_change) != last_change;
             log.head = revision;
             match touched {
@@ -117,7 +137,7 @@ impl Feed {
     /// Returns the commits after revision `from` that changed objects, and the revision up to which that list is complete. Fails
     /// with [`Reason::RevisionTooOld`] if some are no longer known, or if `from` is not a revision of this store.
     pub fn after(&self, from: Revision) -> Result<(Vec<Arc<ChangeSet>>, Revision)> {
-        let log = self.0.borrow();
+        let log = self.log.borrow();
         if !(log.floor..=log.head).contains(&from) {
             let fault = if from < log.floor { "is too old" } else { "is not one of this cluster" };
             let error = Error::conflict(format!("revision {from} {fault}: a watch can start from {} to {}", log.floor, log.head));
@@ -131,7 +151,7 @@ impl Feed {
     /// Waits until [`Self::after`] has commits or an error for this revision.
     pub async fn wait(&self, from: Revision) {
         let has_news = |log: &Log| log.floor > from || log.commits.back().is_some_and(|(commit, _)| commit.revision > from);
-        let _ = self.0.subscribe().wait_for(has_news).await;
+        let _ = self.log.subscribe().wait_for(has_news).await;
     }
 }
 

@@ -141,6 +141,7 @@ impl Call<'_> {
         let sequence = cluster.cache().sequence();
         let mut queue = cluster.0.queue.lock().await;
         if let Some(group) = &mut queue.open
+            && (!cluster.feed().separates_actors() || group.has_only(self.actor))
             && let Some(state) = group.state_for_next(sequence)
         {
             let member = if self.dry_run { None } else { self.stage_on(Some(state)).await.ok().flatten() };

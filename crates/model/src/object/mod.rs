@@ -216,7 +216,7 @@ pub struct ObjectChange {
 pub struct ChangeSet {
     /// The commit's revision. A watch that resumes from it continues with the next commit.
     pub revision: u64,
-    /// The caller or component that made the changes. It is absent if there are none, or if each change names its own.
+    /// The caller or component that made the changes, if there are any. Several are separated by a comma and a space.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub actor: Option<String>,
     /// The changed objects. A line without any only tells the watcher how far it has got.

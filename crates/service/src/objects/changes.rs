@@ -7,7 +7,7 @@ use api::{
     cluster::store_key,
     object::{ChangeSet, ObjectKind},
 };
-use cluster::Cluster;
+use cluster::{Cluster, feed::SeparateActors};
 use futures_util::{Stream, StreamExt as _, stream};
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 use tokio::time::timeout_at;
@@ -28,7 +28,14 @@ impl Objects {
     ) -> Result<impl Stream<Item = Result<ChangeSet>> + Send + use<>> {
         let filter = Filter::new(actor, kinds)?;
         let (commits, head) = self.cluster.feed().after(from)?;
-        let watcher = Watcher { cluster: self.cluster.clone(), filter, unread: commits.into(), head, reported: from };
+        let watcher = Watcher {
+            cluster: self.cluster.clone(),
+            filter,
+            unread: commits.into(),
+            head,
+            reported: from,
+            _separate: self.cluster.feed().separate_actors(),
+        };
         let lines = stream::unfold(Some(watcher), |watcher| async move {
             let mut watcher = watcher?;
             let line = watcher.next_line().await;
@@ -49,6 +56,7 @@ struct Watcher {
     head: u64,
     /// The revision of the last line.
     reported: u64,
+    _separate: SeparateActors,
 }
 
 impl Watcher {

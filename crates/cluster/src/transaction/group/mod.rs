@@ -8,6 +8,7 @@ mod tests;
 
 use super::Transaction;
 use crate::{CachedState, Cluster, codec::encode, feed::Actors, is_deposed};
+use admit::Actor;
 use api::{
     cluster::{audit::OpenRequest, store_key},
     object::ObjectRef,
@@ -121,6 +122,11 @@ impl Group {
             && self.bytes + member.bytes() <= MAX_BYTES
             && !member.needs_own_commit()
             && !keys.any(|key| self.written.contains(key))
+    }
+
+    pub fn has_only(&self, actor: &Actor) -> bool {
+        let name = actor.to_string();
+        self.members.iter().all(|member| member.txn.actor.to_string() == name)
     }
 
     pub fn add(&mut self, member: Member) -> Outcome {

@@ -131,7 +131,20 @@ async fn the_feed_names_the_actor_of_each_change() {
     join(put("a"), put("b")).await;
     let line = cluster.feed().after(from).unwrap().0.remove(0);
     let actors = Vec::from_iter(line.changes.iter().map(|change| change.actor.as_deref()));
-    assert_eq!((line.actor.as_deref(), actors), (None, vec![Some("system:a"), Some("system:b")]));
-    let part = crate::feed::change_set(line.revision, None, line.changes[1..].to_vec());
+    assert_eq!((line.actor.as_deref(), actors), (Some("system:a, system:b"), vec![Some("system:a"), Some("system:b")]));
+    let part = crate::feed::change_set(line.revision, line.actor.clone(), line.changes[1..].to_vec());
     assert_eq!((part.actor.as_deref(), part.changes[0].actor.as_deref()), (Some("system:b"), None));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_commit_has_one_actor_while_the_feed_is_watched() {
+    let (cluster, _) = open().await;
+    let (from, watch) = (cluster.state().revision, cluster.feed().separate_actors());
+    let put = async |actor, name| cluster.transact(&Actor::system(actor), false, |txn| txn.put(&job(name, 1))).await.unwrap();
+    join3(put("a", "one"), put("a", "two"), put("b", "three")).await;
+    drop(watch);
+    join(put("a", "four"), put("b", "five")).await;
+    let (lines, _) = cluster.feed().after(from).unwrap();
+    let lines = Vec::from_iter(lines.iter().map(|line| (line.actor.as_deref().unwrap(), line.changes.len())));
+    assert_eq!(lines, [("system:a", 2), ("system:b", 1), ("system:a, system:b", 2)]);
 }
