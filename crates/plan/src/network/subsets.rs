@@ -7,6 +7,9 @@
 use api::{ClusterState, cluster::visits, plan::WorkloadId};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The minimum number of slots in a subset. No DNS message has room for more addresses. A port's subset must carry all that one
+/// server can forward, because a job's whole traffic may enter through that server.
+pub(crate) const MIN_SLOTS: u32 = 4_096;
 /// The depth of the tree, whose 1,024 leaves are enough for 16,000 servers.
 const MAX_DEPTH: u32 = 10;
 /// The minimum number of servers in a group. With more, the load is more even, and a change is sent to more servers.
@@ -78,7 +81,7 @@ fn leaf((workload, slot): &SlotKey) -> Group {
 
 /// A value for each of some slots. A subset has all slots, or at least `MIN`.
 #[derive(Clone)]
-pub(crate) struct Subsets<V, const MIN: u32> {
+pub(crate) struct Subsets<V, const MIN: u32 = MIN_SLOTS> {
     /// The sorted entries of each leaf that has any.
     leaves: BTreeMap<Group, Vec<(SlotKey, V)>>,
     /// The number of entries in each group below the root.

@@ -4,7 +4,7 @@ use super::{
     forwarded_domains, host_names, instance_name,
     stacks::{self, StackNames},
     vservices::VserviceIndex,
-    workload::{InstanceNames, MIN_ADDRESSES, WorkloadNames},
+    workload::{InstanceNames, WorkloadNames},
 };
 use crate::{
     network::{
@@ -38,7 +38,7 @@ pub(crate) struct NameIndex {
     complete: OnceLock<Arc<NameTable>>,
     /// Every workload that has a spec.
     workloads: BTreeMap<WorkloadId, WorkloadNames>,
-    aliases: BTreeMap<Name, Subsets<Vec<Ipv4Addr>, MIN_ADDRESSES>>,
+    aliases: BTreeMap<Name, Subsets<Vec<Ipv4Addr>>>,
     /// The workloads that have names in each stack.
     stacks: BTreeMap<Name, BTreeSet<WorkloadId>>,
     /// The users of each address in an additional network, in order, with their servers.

@@ -3,7 +3,7 @@
 use crate::{
     network::{
         changed_slots::ChangedSlots,
-        subsets::SlotKey,
+        subsets::{MIN_SLOTS, SlotKey},
         vservices::{Endpoint, tracker::Tracker},
     },
     planner::cluster_view::ClusterView,
@@ -26,7 +26,7 @@ use std::{
 
 /// The number of slots from which a service with a virtual address has no records for single instances in a large cluster. Every
 /// server would get each change of them.
-const MAX_NAMED_SLOTS: usize = 512;
+const MAX_NAMED_SLOTS: usize = 2 * MIN_SLOTS as usize;
 
 type NamedInstance = (String, VserviceInstance);
 

@@ -12,13 +12,10 @@ use std::{
     net::Ipv4Addr,
 };
 
-/// The minimum number of slots in a server's subset of a name's addresses. No DNS message has room for more addresses.
-pub(super) const MIN_ADDRESSES: u32 = 4_096;
-
 /// The records of one workload's ready instances, and its part of its stack's names.
 #[derive(Clone, Default)]
 pub(super) struct WorkloadNames {
-    pub instances: Subsets<InstanceNames, MIN_ADDRESSES>,
+    pub instances: Subsets<InstanceNames>,
     /// The job's virtual address, if it has one and a ready instance.
     pub vip: Option<Ipv4Addr>,
     pub stacks: StackNames,

@@ -11,9 +11,6 @@ use std::{
     net::Ipv4Addr,
 };
 
-/// The minimum number of slots in a server's subset of a port's backends. They must carry all that one server can forward.
-const MIN_BACKENDS: u32 = 256;
-
 /// A port range with its virtual address, or with `None` if the ports are the server's own.
 pub(super) type Port = (Option<Ipv4Addr>, PortRange);
 
@@ -72,7 +69,7 @@ pub(super) struct Ports {
     /// The ports of the spec, which exist even without instances, each with the backends that the spec lists.
     pub declared: BTreeMap<Port, (Listener, Vec<Backend>)>,
     /// The instances of each port that has any. Those of an earlier revision may have other ports than the spec.
-    pub targets: BTreeMap<Port, Subsets<Vec<Target>, MIN_BACKENDS>>,
+    pub targets: BTreeMap<Port, Subsets<Vec<Target>>>,
     /// The backends of the local ports, by server.
     local: BTreeMap<(Port, Name), BTreeMap<SlotKey, Vec<Backend>>>,
 }

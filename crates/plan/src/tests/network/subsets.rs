@@ -111,7 +111,7 @@ impl Cluster {
         for (at, whole) in routes(&self.world.state, &name("s1")).into_iter().enumerate() {
             let mut loads = BTreeMap::<Backend, f64>::new();
             for own in self.held().map(|held| &held.routes[at].targets) {
-                assert!(own.len() >= whole.targets.len().min(256), "{} backends of port {}", own.len(), whole.port);
+                assert!(own.len() >= whole.targets.len().min(4_096), "{} backends of port {}", own.len(), whole.port);
                 own.iter().for_each(|backend| *loads.entry(*backend).or_default() += 1.0 / own.len() as f64);
             }
             assert!(loads.keys().eq(BTreeSet::from_iter(&whole.targets)));
@@ -123,10 +123,11 @@ impl Cluster {
 }
 
 #[test]
+#[ignore = "long: it plans and routes 42,000 instances"]
 fn a_cluster_of_four_times_the_size_sends_as_much_for_a_new_backend_and_for_each_new_session() {
-    let [small, large] = [32, 128].map(|servers| {
-        let mut cluster = Cluster::new(servers, &format!("job web {} port=80", 35 * servers));
-        let cost = cluster.place(&format!("scale web {}", 35 * servers + 1)).report(|_| true);
+    let [small, large] = [36, 144].map(|servers| {
+        let mut cluster = Cluster::new(servers, &format!("job web {} port=80", 232 * servers));
+        let cost = cluster.place(&format!("scale web {}", 232 * servers + 1)).report(|_| true);
         let (first, resumed) = (cluster.held().map(bytes).sum::<usize>() / servers, cluster.restart_manager() / servers);
         println!("{servers} servers: {cost:?}; a first session takes {first} bytes, and a later one {resumed}");
         [cost.woken, cost.sent, cost.visited, resumed]
@@ -135,10 +136,16 @@ fn a_cluster_of_four_times_the_size_sends_as_much_for_a_new_backend_and_for_each
 }
 
 #[test]
+fn every_server_forwards_to_all_backends_of_a_job_with_a_thousand_instances() {
+    assert!(Cluster::new(16, "job web 1000 port=80").held().all(|held| held.routes[0].targets.len() == 1_000));
+}
+
+#[test]
+#[ignore = "long: it compares the routes to 8,300 instances six times"]
 fn subsets_follow_health_ports_and_servers_and_are_never_empty() {
-    let cluster = &mut Cluster::new(32, "job web 1100 port=80 parallel=1");
+    let cluster = &mut Cluster::new(36, "job web 8300 port=80 parallel=1");
     let own: BTreeSet<_> = cluster.held().next().unwrap().routes[0].targets.iter().map(|one| *one.address.ip()).collect();
-    assert!(own.len() < 300);
+    assert!(own.len() < 4_200);
     let health: [&dyn Fn(&Placement) -> bool; 4] =
         [&|one| one.slot != 7, &|one| !own.contains(&one.address), &|one| one.slot == 7, &|_| true];
     for is_ready in health {
@@ -153,8 +160,9 @@ fn subsets_follow_health_ports_and_servers_and_are_never_empty() {
 }
 
 #[test]
+#[ignore = "long: it compares the routes to 8,300 instances"]
 fn a_client_with_affinity_reaches_the_same_instance_through_every_server() {
-    let mut cluster = Cluster::new(16, "job web 600");
+    let mut cluster = Cluster::new(36, "job web 8300");
     let spec = json!({
         "selector": [{"key": api::resource::vservice::JOB_LABEL, "values": ["web"]}], "spread": "source", "expose": "servers",
         "ports": [{"port": 80}],
@@ -162,7 +170,7 @@ fn a_client_with_affinity_reaches_the_same_instance_through_every_server() {
     let record = json!({"kind": "vservice", "name": "web", "generation": 1, "created": 1, "changed": 1, "spec": spec});
     let record = crate::admit_record(&cluster.world.state, api::json::from_value(record).unwrap(), None).unwrap();
     cluster.world.state.records.insert(Arc::new(record));
-    for ready in [600, 599] {
+    for ready in [8_300, 8_299] {
         cluster.report(|one| one.slot as usize <= ready);
         cluster.assert_balanced();
         assert!(cluster.held().flat_map(|held| held.routes.iter()).all(|own| (own.targets.len() == ready) == own.vip.is_none()));
