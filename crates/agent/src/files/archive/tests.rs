@@ -205,3 +205,17 @@ fn only_cp_sets_the_owner_and_mode_of_existing_directories_and_never_of_a_links_
     }
     assert_eq!(found(), [(100_000, 100_000, 0o640), (0, 0, 0o640), (0, 0, 0o640), unchanged, unchanged]);
 }
+
+#[test]
+fn cp_writes_nothing_into_a_read_only_mount_of_a_stopped_container() {
+    let here = Fixture::new();
+    fs::create_dir(here.path("fixed")).unwrap();
+    let mounts =
+        [driver::runtime::MountRun { subpath: None, source: here.path("fixed"), target: "/fixed".to_owned(), read_only: true }];
+    for (path, name) in [("/", "fixed/new/"), ("/fixed", "new/")] {
+        let archive = Cursor::new(single_entry_archive(name, EntryType::Directory, ""));
+        let error = super::unpack::unpack_with(&here.root(), Some(&mounts), path, archive).unwrap_err();
+        assert!(error.message.contains("Read-only file system"), "{error}");
+    }
+    assert_eq!(fs::read_dir(here.path("fixed")).unwrap().count(), 0);
+}

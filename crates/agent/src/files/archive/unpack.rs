@@ -101,6 +101,7 @@ impl Destination for UnpackTarget<'_> {
     fn open(&self, path: &Path) -> nix::Result<OwnedFd> {
         let path = self.base.join(path);
         match self.mounts.find(&path) {
+            Some((mount, _)) if mount.read_only => Err(Errno::EROFS),
             Some((mount, inside)) => {
                 base::rooted_dir::Root::open(&mount.source)?.open_in(&inside, OFlag::O_PATH | OFlag::O_DIRECTORY)
             }
