@@ -129,6 +129,7 @@ pub struct KernelNetwork {
     closes_console_port: AtomicBool,
     /// Whether the filter of a pod on a physical LAN may have been loaded with other control ports than the current ones.
     has_stale_lan_filters: AtomicBool,
+    deletions: pods::deletions::Deletions,
 }
 
 struct State {
@@ -182,6 +183,7 @@ impl KernelNetwork {
             redirects: Mutex::default(),
             closes_store_port: AtomicBool::new(false),
             closes_console_port: AtomicBool::new(false),
+            deletions: Default::default(),
             has_stale_lan_filters: AtomicBool::new(false),
         })
     }
@@ -262,6 +264,7 @@ impl KernelNetwork {
         state.segments = Some((wanted.segments.clone(), known.map_or(now, |(_, at)| at)));
         let mtu = self.netlink.link(&wanted.bridge.name)?.map(|link| link.mtu);
         if let Some(mtu) = mtu.filter(|_| state.mtu != mtu) {
+            self.deletions.wait();
             self.pods().set_mtu(mtu)?;
         }
         state.mtu = mtu;
@@ -393,10 +396,16 @@ impl driver::Network for KernelNetwork {
         let former = self.pod_links().remove(&id);
         // Deleting a link waits for the kernel's RCU callbacks. On the shared socket, all other pods would wait too.
         let netlink = Netlink::open()?;
+        // A link to a LAN must be gone before another server takes its address.
+        if let Some(pod) = former.as_ref().filter(|pod| !pods::is_on_lan(pod)) {
+            self.deletions.start(netlink, pod)?;
+            return Ok(pods::namespace::remove(&self.pods().path(id))?);
+        }
         Ok(Pods { netlink: &netlink, ..self.pods() }.remove(id, former.as_ref())?)
     }
 
     fn observe_pods(&self) -> driver::Result<Vec<InstanceId>> {
+        self.deletions.wait();
         Ok(self.pods().observe()?.into_iter().collect())
     }
 

@@ -222,6 +222,21 @@ pub fn remove_link_request(name: &str) -> Request {
     Change::Remove.request(&format!("link {name}"), RouteNetlinkMessage::DelLink(message))
 }
 
+/// Builds a request that removes the link with this index, if it exists.
+pub fn remove_link_at_request(index: u32) -> Request {
+    let mut message = LinkMessage::default();
+    message.header.index = index;
+    Change::Remove.request(&format!("link {index}"), RouteNetlinkMessage::DelLink(message))
+}
+
+/// Builds a request that sets a link's MTU.
+pub fn mtu_request(name: &str, index: u32, mtu: u32) -> Request {
+    let mut message = LinkMessage::default();
+    message.header.index = index;
+    message.attributes.push(LinkAttribute::Mtu(mtu));
+    link_request(format!("set MTU of {name}"), message, 0)
+}
+
 /// Builds a request that changes an existing link if `flags` is 0, and otherwise creates a link.
 pub fn link_request(what: String, message: LinkMessage, flags: u16) -> Request {
     let order = if flags == 0 { RouteNetlinkMessage::SetLink(message) } else { RouteNetlinkMessage::NewLink(message) };

@@ -2,6 +2,7 @@
 //! is on that network's bridge.
 
 pub mod delegated;
+pub mod deletions;
 pub mod interfaces;
 pub mod lan;
 pub mod namespace;
@@ -17,8 +18,8 @@ use crate::{
         netlink::{Netlink, Request},
         queries::Link,
         requests::{
-            Change, address_request, default_route_request, link_request, loopback_source_request, new_link, path_request,
-            policy_request, port_address_request, remove_link_request, set_up_flag,
+            Change, address_request, default_route_request, link_request, loopback_source_request, mtu_request, new_link,
+            path_request, policy_request, port_address_request, remove_link_request, set_up_flag,
         },
     },
     links::{
@@ -440,11 +441,4 @@ fn ipv6_requests(interface: &PodInterface<'_>, index: u32) -> Vec<Request> {
     // `EACCES`: the container has disabled IPv6 for itself, as `--sysctl` allows.
     let add = |item| Request { ignored_errnos: &[libc::EEXIST, libc::EACCES], ..ipv6::request(Change::Add, index, item) };
     items.into_iter().map(add).chain(ipv6::source_requests(interface.table(), source)).collect()
-}
-
-fn mtu_request(name: &str, index: u32, mtu: u32) -> Request {
-    let mut message = LinkMessage::default();
-    message.header.index = index;
-    message.attributes.push(LinkAttribute::Mtu(mtu));
-    link_request(format!("set MTU of {name}"), message, 0)
 }

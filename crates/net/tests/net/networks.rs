@@ -235,6 +235,7 @@ impl Model {
                 false => net.remove_pod(pod(1, host).id).unwrap(),
             }
         }
+        assert_eq!(net.observe_pods().unwrap().len(), self.pods.len());
     }
 }
 

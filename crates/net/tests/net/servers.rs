@@ -498,7 +498,13 @@ fn a_pod_is_repaired_and_removed_without_a_trace() {
         crate::lab::run(&["umount", path.to_str().unwrap()]).unwrap();
         net.ensure_pod(&link).unwrap();
         assert!(becomes(&|| state() == good));
-        assert_eq!(net.observe_pods().unwrap(), [link.id]);
+        // The deletion of a former link must not affect its successor.
+        for _ in 0..5 {
+            net.remove_pod(link.id).unwrap();
+            net.ensure_pod(&link).unwrap();
+            assert_eq!(net.observe_pods().unwrap(), [link.id]);
+            crate::lab::run(&["ip", "link", "show", &name]).unwrap();
+        }
         net.remove_pod(link.id).unwrap();
         net.remove_pod(link.id).unwrap();
         assert_eq!(net.observe_pods().unwrap(), []);
