@@ -9,6 +9,8 @@
 use super::client::Record;
 use crate::{Entry, MAX_VALUE, Result, Revision, StoreError};
 use bytes::Bytes;
+use std::cell::RefCell;
+use zstd::bulk::{Compressor, Decompressor};
 
 pub(super) const BASE: &[u8] = b"base";
 const DATA: &[u8] = b"data/";
@@ -19,6 +21,12 @@ const PLAIN: u8 = 0;
 const ZSTD: u8 = 1;
 /// The size in bytes below which compression saves too little.
 const MIN_COMPRESSED: usize = 512;
+
+thread_local! {
+    // Creating a context takes as long as compressing a typical value.
+    static COMPRESSOR: RefCell<Option<Compressor<'static>>> = RefCell::new(Compressor::new(1).ok());
+    static DECOMPRESSOR: RefCell<Decompressor<'static>> = RefCell::default();
+}
 
 pub(super) fn data_key(key: &str) -> Vec<u8> {
     [DATA, key.as_bytes()].concat()
@@ -35,7 +43,7 @@ pub(super) fn marker_key(number: u8) -> Vec<u8> {
 
 pub(super) fn encode(value: &[u8]) -> Vec<u8> {
     if value.len() >= MIN_COMPRESSED
-        && let Ok(compressed) = zstd::bulk::compress(value, 1)
+        && let Some(compressed) = COMPRESSOR.with_borrow_mut(|zstd| zstd.as_mut()?.compress(value).ok())
         && compressed.len() < value.len() - value.len() / 8
     {
         return [[ZSTD].as_slice(), compressed.as_slice()].concat();
@@ -46,7 +54,9 @@ pub(super) fn encode(value: &[u8]) -> Vec<u8> {
 fn decode(stored: &[u8]) -> Option<Bytes> {
     match stored {
         [PLAIN, value @ ..] => Some(Bytes::copy_from_slice(value)),
-        [ZSTD, compressed @ ..] => zstd::bulk::decompress(compressed, MAX_VALUE).ok().map(Bytes::from),
+        [ZSTD, compressed @ ..] => {
+            DECOMPRESSOR.with_borrow_mut(|zstd| zstd.decompress(compressed, MAX_VALUE)).ok().map(Bytes::from)
+        }
         _ => None,
     }
 }

@@ -36,29 +36,44 @@ const COUNTER_LEN: usize = 8;
 const DATAGRAM_MAX: usize = MAGIC.len() + COUNTER_LEN + model::primitives::name::NAME_MAX + TAG_LEN;
 
 /// The HMAC key that authenticates the heartbeats of one agent process.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Key([u8; 32]);
+#[derive(Clone)]
+pub struct Key {
+    bytes: [u8; 32],
+    /// The state after hashing the key, which is half the work of a tag.
+    keyed: Box<Hmac<Sha256>>,
+}
+
+impl PartialEq for Key {
+    fn eq(&self, other: &Self) -> bool {
+        self.bytes == other.bytes
+    }
+}
+
+impl Eq for Key {}
 
 impl Key {
+    fn new(bytes: [u8; 32]) -> Self {
+        // HMAC pads a key that is shorter than the hash's block with zeros (RFC 2104, section 2).
+        let mut block = [0; 64];
+        block[..bytes.len()].copy_from_slice(&bytes);
+        Self { bytes, keyed: Box::new(Hmac::new(&block.into())) }
+    }
     pub fn random() -> Self {
-        Self(env::random_bytes())
+        Self::new(env::random_bytes())
     }
     /// Encodes the key for the [`HEADER`] header.
     pub fn to_hex(&self) -> String {
-        hex::encode(self.0)
+        hex::encode(self.bytes)
     }
     /// Parses the value of the [`HEADER`] header, which is 64 hex digits.
     pub fn from_hex(text: &str) -> Result<Self> {
         let mut bytes = [0; 32];
         hex::decode_to_slice(text, &mut bytes).map_err(|_| Error::usage(format!("{HEADER} must be 64 hex digits")))?;
-        Ok(Self(bytes))
+        Ok(Self::new(bytes))
     }
 
     fn mac(&self, message: &[u8]) -> Hmac<Sha256> {
-        // HMAC pads a key that is shorter than the hash's block with zeros (RFC 2104, section 2).
-        let mut block = [0; 64];
-        block[..self.0.len()].copy_from_slice(&self.0);
-        let mut mac = Hmac::<Sha256>::new(&block.into());
+        let mut mac = Hmac::clone(&self.keyed);
         mac.update(message);
         mac
     }

@@ -172,7 +172,7 @@ fn keys_as_text() {
 fn the_tag_matches_a_reference_hmac() {
     // HMAC-SHA256 with a 32-byte key, computed with Python's hmac module:
     // hmac.new(bytes(range(32)), b"rhb1" + (1).to_bytes(8, "big") + b"s1", "sha256").hexdigest()[:32]
-    let key = Key(std::array::from_fn(|i| u8::try_from(i).unwrap()));
+    let key = Key::new(std::array::from_fn(|i| u8::try_from(i).unwrap()));
     let datagram = seal(&name("s1"), 1, &key);
     assert_eq!(hex::encode(&datagram[datagram.len() - TAG_LEN..]), "75878dd7093e380512834aa385b8cbce");
     assert_eq!(seal(&name(&"a".repeat(63)), 1, &key).len(), DATAGRAM_MAX);
