@@ -18,6 +18,8 @@ pub const AWAY_GRACE: Span = Span::seconds(30);
 /// How much each server of the cluster lengthens [`AWAY_GRACE`], in milliseconds. After a restart of the manager, thousands of agents
 /// queue for their sessions, and their heartbeats count only once they have one.
 const AWAY_GRACE_PER_SERVER_MILLIS: u64 = 20;
+/// How much each server of the cluster lengthens the pause between the probes of a queued agent's machine, in milliseconds.
+const PROBE_PAUSE_PER_SERVER_MILLIS: u64 = 10;
 /// How long after its own start the control plane waits before it marks a server without any heartbeat as lost. Agents reconnect
 /// within a second, slow ones within five.
 pub const START_GRACE: Span = Span::seconds(5);
@@ -79,6 +81,14 @@ pub fn is_probe_due(signs: Signals) -> bool {
     signs.current != Liveness::Lost && signs.heartbeat_age() >= PROBE_AFTER && !tried
 }
 
+/// Whether the probe of a machine that has answered can wait while the manager admits agents. Thousands of probes would slow that.
+pub fn can_probe_wait(signs: Signals, settled_for: Span, servers: usize) -> bool {
+    let pause = Span::millis(PROBE_PAUSE_PER_SERVER_MILLIS * servers as u64);
+    signs.last_beat.is_none()
+        && settled_for <= arrival_gap(servers)
+        && signs.last_answer.is_some_and(|at| signs.now.since(at) < pause)
+}
+
 /// What the manager knows about its own ability to observe a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Observer {
@@ -90,8 +100,9 @@ pub struct Observer {
     pub servers: usize,
     /// Whether the manager [seems cut off](seems_cut_off), or did so in the last [`START_GRACE`].
     pub is_cut_off: bool,
-    /// Whether an agent has made its first contact within the last [`arrival_gap`], so that others may still be queued.
-    pub is_admitting: bool,
+    /// The time since an agent last made its first contact, or since the manager was last behind with its work. Until then, agents
+    /// may have been queued for a session.
+    pub settled_for: Span,
 }
 
 /// Whether so many of the servers that are not lost have fallen silent together that the fault is probably the manager's own.
@@ -106,11 +117,14 @@ pub fn decide_as(observer: Observer, signs: Signals) -> Liveness {
     let is_awaited = signs.current == Liveness::Unknown
         && signs.last_beat.is_none()
         && signs.heartbeat_age() <= report_grace(observer.servers);
+    let is_admitting = observer.settled_for <= arrival_gap(observer.servers);
+    let observed_for =
+        if signs.last_beat.is_some() { observer.listening_for } else { observer.listening_for.min(observer.settled_for) };
     match decide(signs) {
         decided if decided == Liveness::Alive || decided == signs.current => decided,
         _ if observer.listening_for < PROBE_AFTER => signs.current,
-        _ if observer.is_admitting && signs.last_beat.is_none() && !observer.probe_missed => signs.current,
-        _ if signs.heartbeat_age().min(observer.listening_for).duration() > grace => Liveness::Lost,
+        _ if is_admitting && signs.last_beat.is_none() && !observer.probe_missed => signs.current,
+        _ if signs.heartbeat_age().min(observed_for).duration() > grace => Liveness::Lost,
         _ if signs.machine_answers() && is_awaited => Liveness::Unknown,
         _ if signs.machine_answers() || observer.is_cut_off => Liveness::AgentAway,
         _ if observer.probe_missed => Liveness::Lost,
@@ -122,8 +136,13 @@ pub fn decide_as(observer: Observer, signs: Signals) -> Liveness {
 mod tests {
     use super::*;
 
-    const ATTENTIVE: Observer =
-        Observer { listening_for: Span::seconds(600), probe_missed: true, servers: 3, is_cut_off: false, is_admitting: false };
+    const ATTENTIVE: Observer = Observer {
+        listening_for: Span::seconds(600),
+        probe_missed: true,
+        servers: 3,
+        is_cut_off: false,
+        settled_for: Span::seconds(600),
+    };
 
     fn silent_for(seconds: u64) -> Signals {
         let (started, now) = (Timestamp(0), Timestamp(seconds * 1_000));
@@ -154,10 +173,31 @@ mod tests {
     #[test]
     fn an_agent_that_waits_for_a_slow_manager_is_not_lost_but_a_dead_machine_is() {
         let queued = Signals { last_beat: None, current: Liveness::Unknown, ..silent_for(500) };
-        for slow in [Observer { is_admitting: true, ..ATTENTIVE }, Observer { listening_for: Span::seconds(2), ..ATTENTIVE }] {
+        for slow in
+            [Observer { settled_for: Span::seconds(1), ..ATTENTIVE }, Observer { listening_for: Span::seconds(2), ..ATTENTIVE }]
+        {
             assert_eq!(decide_as(Observer { probe_missed: false, ..slow }, queued), Liveness::Unknown);
             assert_eq!(decide_as(slow, queued), Liveness::Lost);
         }
+    }
+
+    #[test]
+    fn the_time_of_an_agent_without_a_session_starts_when_the_manager_has_caught_up() {
+        let queued =
+            Signals { last_beat: None, last_answer: Some(Timestamp(500_000)), current: Liveness::Unknown, ..silent_for(500) };
+        let after = |seconds| {
+            decide_as(Observer { settled_for: Span::seconds(seconds), probe_missed: false, servers: 5_000, ..ATTENTIVE }, queued)
+        };
+        assert_eq!([10, 12, 129, 131].map(after), [Liveness::Unknown, Liveness::AgentAway, Liveness::AgentAway, Liveness::Lost]);
+    }
+
+    #[test]
+    fn only_the_probes_of_queued_agents_in_a_large_cluster_wait() {
+        let queued = Signals { last_beat: None, last_answer: Some(Timestamp(10_000)), ..silent_for(20) };
+        let waits = |signs, settled, servers| can_probe_wait(signs, Span::seconds(settled), servers);
+        assert!(waits(queued, 0, 5_000) && !waits(queued, 0, 500) && !waits(queued, 12, 5_000));
+        assert!(!waits(Signals { last_answer: None, ..queued }, 0, 5_000));
+        assert!(!waits(Signals { last_beat: Some(Timestamp(0)), ..queued }, 0, 5_000));
     }
 
     #[test]

@@ -59,8 +59,9 @@ impl Expander {
     /// Brings the containers, jobs and files of the resources in `state` up to date, and returns how many resources it has
     /// expanded.
     pub fn update(&mut self, state: &mut ClusterState) -> usize {
-        let new = Arc::new(ClusterState { baseline: None, ..state.clone() });
-        let old = std::mem::replace(&mut self.seen, Arc::clone(&new));
+        let new = ClusterState { baseline: None, ..state.clone() };
+        // Keeping the summaries would make the next change copy each part of them that it touches.
+        let old = std::mem::replace(&mut self.seen, Arc::new(ClusterState { summaries: Default::default(), ..new.clone() }));
         // The state has not kept the last expansion, as when a transaction assumes another one.
         if state.owners != self.owners {
             (state.owners, state.rendered, state.forwards, self.resources, self.owners) = Default::default();

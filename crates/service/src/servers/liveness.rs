@@ -41,6 +41,8 @@ const PROBE_OVERDUE: Duration = Duration::from_secs(1);
 const PROBES_MAX: usize = 512;
 /// A longer gap between two batches of heartbeats means that the manager was not running. Even empty batches come twice as often.
 const LISTENING_GAP_MAX: Span = Span::millis(700);
+/// An evaluation that is later than this shows that the manager is behind with its work.
+const LATENESS_MAX: Duration = Duration::from_millis(500);
 /// The rest after an evaluation, in whole milliseconds, is the number of servers divided by this. It bounds the share of a core that
 /// evaluations take in a large cluster.
 const SERVERS_PER_REST_MILLI: usize = 50;
@@ -70,7 +72,7 @@ struct LastContact {
 enum Misses {
     #[default]
     None,
-    /// One probe was unanswered, but overdue. A second one counts even if it is overdue too.
+    /// One probe was unanswered, but overdue. A second overdue one counts only if heartbeats have stopped too.
     Doubtful,
     Certain,
 }
@@ -80,8 +82,8 @@ enum Misses {
 struct Listening {
     since: Timestamp,
     until: Timestamp,
-    /// When a server last made its first contact.
-    last_arrival: Timestamp,
+    /// When a server last made its first contact, or the manager was last behind.
+    last_busy: Timestamp,
 }
 
 impl Heartbeats {
@@ -103,7 +105,7 @@ impl Heartbeats {
             signs.beat.replace(now)
         });
         if before.is_none() {
-            self.listening.lock().ignore_poison().last_arrival = now;
+            self.listening.lock().ignore_poison().last_busy = now;
         }
         if before.is_none_or(|before| now.since(before) >= PROBE_AFTER) {
             self.server_returned.wake();
@@ -155,8 +157,8 @@ impl Heartbeats {
             if answered {
                 (signs.answer, signs.misses) = (Some(now()), Misses::None);
             } else if signs.beat < signs.probe {
-                signs.misses =
-                    if took > PROBE_OVERDUE && signs.misses == Misses::None { Misses::Doubtful } else { Misses::Certain };
+                let is_only_evidence = signs.misses == Misses::None || signs.beat.is_none() && signs.misses == Misses::Doubtful;
+                signs.misses = if took > PROBE_OVERDUE && is_only_evidence { Misses::Doubtful } else { Misses::Certain };
             }
         });
     }
@@ -214,6 +216,9 @@ impl Monitor {
                 tokio::time::sleep(rest).await;
             }
             let _ = tokio::time::timeout_at(next, back.changed()).await;
+            if base::env::timer() > next + rest + LATENESS_MAX {
+                self.heartbeats.listening.lock().ignore_poison().last_busy = now();
+            }
         }
     }
 
@@ -231,18 +236,17 @@ impl Monitor {
         let used_grace = if self.cluster.was_silent(name) { START_GRACE.0 - liveness::HEARTBEAT_TIMEOUT.0 } else { 0 };
         let started = Timestamp(watch.started.0.saturating_sub(used_grace));
         let input = Signals { now, started, last_beat: signs.beat, last_probe: signs.probe, last_answer, current };
-        if !signs.probing && liveness::is_probe_due(input) {
+        let (listening_for, servers) = (self.heartbeats.listening_for(now), state.servers.len());
+        let settled_for = now.since(self.heartbeats.listening.lock().ignore_poison().last_busy);
+        if !signs.probing && liveness::is_probe_due(input) && !liveness::can_probe_wait(input, settled_for, servers) {
             self.probe(server, Arc::clone(&watch.probes));
         }
-        let (listening_for, servers) = (self.heartbeats.listening_for(now), state.servers.len());
         // A probe by callback needs a session, for which the agent may still be queued.
         let is_queued =
             signs.beat.is_none() && server.probe_address().is_none() && now.since(started) <= liveness::report_grace(servers);
         let probe_missed = signs.misses == Misses::Certain && !is_queued;
-        let is_admitting =
-            now.since(self.heartbeats.listening.lock().ignore_poison().last_arrival) <= liveness::arrival_gap(servers);
         let is_cut_off = watch.cut_off.is_some_and(|at| now.since(at) <= START_GRACE);
-        let mut decided = liveness::decide_as(Observer { listening_for, probe_missed, servers, is_cut_off, is_admitting }, input);
+        let mut decided = liveness::decide_as(Observer { listening_for, probe_missed, servers, is_cut_off, settled_for }, input);
         let mut doubt = if is_cut_off { "as are most others" } else { "its machine answers" };
         if let Some(beat) = signs.beat.filter(|beat| current != Liveness::Lost && now.since(*beat) >= PROBE_AFTER) {
             watch.followers.wanted.wake();

@@ -17,12 +17,16 @@ use std::{
 
 /// The base of each server's next report delta. Cheap to clone.
 #[derive(Clone, Default)]
-pub struct ReportBases(Arc<Mutex<BTreeMap<Name, Arc<Mutex<Base>>>>>);
+pub struct ReportBases {
+    by_server: Arc<Mutex<BTreeMap<Name, Arc<Mutex<Base>>>>>,
+    /// Full reports are taken in turn. They would otherwise occupy every thread while they wait for the cache.
+    pub(super) turn: Arc<tokio::sync::Mutex<()>>,
+}
 
 impl ReportBases {
     /// Returns a server's base. Those of removed servers are dropped whenever there are more bases than servers.
     pub(super) fn of(&self, server: &Name, state: &ClusterState) -> Arc<Mutex<Base>> {
-        let mut all = self.0.lock().ignore_poison();
+        let mut all = self.by_server.lock().ignore_poison();
         if all.len() > state.servers.len() {
             all.retain(|name, _| state.servers.contains_key(name));
         }

@@ -20,7 +20,7 @@ use api::{
     object::{ObjectKind, ObjectRef},
     report::{
         Report,
-        delta::{ReportReceipt, ReportUpdate},
+        delta::{ReportContent, ReportReceipt, ReportUpdate},
     },
 };
 use base::sync::IgnorePoison as _;
@@ -145,8 +145,10 @@ impl Sessions {
     }
 
     /// Takes one of the numbered reports of an agent that sends deltas.
-    pub fn report_update(&self, peer: &Principal, update: ReportUpdate) -> Result<ReportReceipt> {
+    pub async fn report_update(&self, peer: &Principal, update: ReportUpdate) -> Result<ReportReceipt> {
         let base = self.report_bases.of(&self.caller(peer)?.name, &self.cluster.state());
+        let _turn =
+            if matches!(update.content, ReportContent::Full(_)) { Some(self.report_bases.turn.lock().await) } else { None };
         // The lock is held until the report is cached, so that a server's updates reach the cache in order.
         let mut base = base.lock().ignore_poison();
         let resolved = base.advance(update);

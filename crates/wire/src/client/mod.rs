@@ -234,8 +234,13 @@ impl Client {
     /// round trip and no handshake.
     pub async fn check(&self) -> Result<()> {
         self.get::<serde::de::IgnoredAny>(model::path::VERSION).await?;
-        self.pool.offer_to_stream();
+        self.offer_to_stream();
         Ok(())
+    }
+
+    /// Lets a stream that starts now use the connection of the last request. The stream fails if that connection has ended.
+    pub fn offer_to_stream(&self) {
+        self.pool.offer_to_stream();
     }
 
     /// Sends a `GET` request and decodes the JSON response.

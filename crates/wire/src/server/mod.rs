@@ -4,6 +4,7 @@ mod anonymous;
 mod body;
 mod breaker;
 mod certificate;
+mod handshakes;
 mod pod_socket;
 #[cfg(test)]
 mod tests;
@@ -101,12 +102,17 @@ pub async fn serve_tls_on(router: Router, listener: Listener, identity: impl Int
 
 /// Like [`serve_tls_on`], with a certificate that may change.
 pub async fn serve_tls_with(router: Router, listener: Listener, certificate: Certificate, scope: Scope) -> Result<()> {
+    let queue = handshakes::HandshakeQueue::new();
     accept(
         || listener.accept(),
         &scope,
         |(stream, address), permit| {
-            let (router, scope, acceptor) = (router.clone(), scope.clone(), certificate.0());
+            let (router, scope, acceptor, queue) = (router.clone(), scope.clone(), certificate.0(), queue.clone());
             async move {
+                if !queue.admit().await {
+                    tracing::debug!(%address, "connection dropped, because the server is busy");
+                    return;
+                }
                 match accept_tls(stream, &acceptor).await {
                     Ok((stream, principal, mark)) => {
                         Caller { principal, mark, address: Some(address), permit }.serve(stream, router, scope).await

@@ -22,6 +22,8 @@ static SERVER_LISTS: ServerLists = ServerLists::new();
 /// Opens the stream of assignments, and gives the manager the key of the heartbeats and the version of the known list of servers.
 pub async fn open(client: &Client, engine: &Engine, key: &Key, deltas: bool) -> Result<Updates> {
     let mut headers = vec![(HEADER, key.to_hex())];
+    // A manager that is behind turns many connections away. If that could end the session here, it would get each hello many times.
+    client.offer_to_stream();
     if deltas {
         let mut held = engine.0.lock().assignment.clone().filter(|held| has_whole_server_list(held));
         headers.extend(held.as_ref().and_then(|held| Some((server_list::HEADER, held.server_list_version()?.to_owned()))));

@@ -41,8 +41,9 @@ const STABLE_SESSION_TIME: Duration = Duration::from_secs(2);
 /// The timeout for a request to the manager. Only a slow manager reaches it: the connections to a dead one fail earlier, and a new
 /// leader aborts them.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
-/// Each attempt at a session that times out spreads the agents' next attempts further, up to this factor.
-const MAX_SPREAD: u32 = 4;
+/// Each attempt at a session that times out doubles the spread of the next ones, up to this factor. The longest pause must stay
+/// below the time after which the manager gives an absent agent up.
+const MAX_SPREAD: u32 = 8;
 /// The number of servers from which heartbeats are sent at half the rate, as long as they are acknowledged.
 const SPARSE_HEARTBEATS_FROM: usize = 1_000;
 
@@ -121,7 +122,7 @@ impl Session {
                     self.run_once(&client, heartbeat, address, &hello).await
                 }
                 Err(error) => {
-                    spread = MAX_SPREAD.min(spread + u32::from(begun.elapsed() > patience::SLOW_FAILURE));
+                    spread = MAX_SPREAD.min(spread << u32::from(begun.elapsed() > patience::SLOW_FAILURE));
                     Err(error)
                 }
             };

@@ -127,7 +127,7 @@ async fn report_update(
     who: Principal,
     Body(update): Body<ReportUpdate>,
 ) -> JsonResult<ReportReceipt> {
-    Ok(Json(sessions.report_update(&who, update)?))
+    Ok(Json(sessions.report_update(&who, update).await?))
 }
 
 #[cfg(test)]
