@@ -68,7 +68,7 @@ pub fn rank(state: &ClusterState, leader: &Name, name: &Name) -> Rank {
 pub fn obstacle(name: &Name, host: &Result<HostBinaries>, binary: &Binary) -> Option<String> {
     match host {
         Ok(host) if host.running.facts.arch != binary.facts.arch => {
-            Some(format!("it needs a binary for {}: install one there, and restart Roost", host.running.facts.arch))
+            Some(format!("it needs a binary for {}: repeat the command with both files", host.running.facts.arch))
         }
         Err(error) if error.kind == Kind::NotFound => {
             Some(format!("its agent is too old for this: install the package there, or run: roost server add {name}"))
