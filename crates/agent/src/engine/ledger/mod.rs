@@ -287,8 +287,9 @@ impl Ledger {
         self.journal.write(assignment)
     }
 
+    /// Writes a pod's record. That of an interrupted pod is flushed, because it replaces one that had to survive a power cut.
     pub fn write_record(&self, id: InstanceId, record: &PodRecord) -> Result<(), LedgerError> {
-        store(&self.record_path(id), record).map(drop)
+        if record.interrupted { self.flush_record(id, record) } else { store(&self.record_path(id), record).map(drop) }
     }
 
     /// Records durably that a pod which may run only once is about to start, so that it is not started again after a power cut.
