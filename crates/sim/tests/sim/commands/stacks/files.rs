@@ -111,7 +111,7 @@ fn a_name_stands_for_a_stack_unless_a_job_has_it() {
         ok(lab, "job add tiny 1 --name shop");
         lab.print("shop/1", "unrelated");
         assert_eq!(ok(lab, "logs shop").stdout, "unrelated\n");
-        assert_eq!(lab.json(&words("show shop"))["count"], 1);
+        assert_eq!(lab.json(&words("show shop"))["name"], "shop/1");
         fails(lab, "rollback shop", 3, "job shop has no earlier revision");
         assert_eq!(revision(lab), 3);
     });
