@@ -59,23 +59,12 @@ impl Builder {
     }
 }
 
-/// Returns this server's platform, with the architecture named as in images (Go's GOARCH).
-fn host_platform() -> Platform {
-    Platform::linux(match std::env::consts::ARCH {
-        "x86_64" => "amd64",
-        "aarch64" => "arm64",
-        "x86" => "386",
-        "powerpc64" => "ppc64le",
-        other => other,
-    })
-}
-
 /// Plans the build and fetches every image that the plan needs. Repeats until the images' `ONBUILD` triggers no longer change the
 /// plan.
 fn plan_with_bases(recipe: &Recipe, kind: Kind, resolver: &ImageResolver<'_>) -> Result<(Plan, Bases)> {
     let request = resolver.request;
     let (target, build_args, labels) = (request.target.clone(), request.build_args.clone(), request.labels.clone());
-    let mut options = Options { target, build_args, labels, ..Options::new(host_platform()) };
+    let mut options = Options { target, build_args, labels, ..Options::new(Platform::host()) };
     let mut bases = Bases::default();
     for _ in 0..PLANS_MAX {
         let plan = Plan::new(&recipe.build, &options)?;
@@ -85,7 +74,7 @@ fn plan_with_bases(recipe: &Recipe, kind: Kind, resolver: &ImageResolver<'_>) ->
                 bases.obtain(name, &place, &stage.platform.architecture, resolver)?;
             }
             for name in &stage.images {
-                bases.obtain(name, &place, &host_platform().architecture, resolver)?;
+                bases.obtain(name, &place, &Platform::host().architecture, resolver)?;
             }
         }
         let triggers = bases.triggers();
@@ -171,7 +160,7 @@ fn finish(session: &BuildSession<'_>, kind: ContainerKind) -> Result<LocalImage>
         }
     };
     let architecture =
-        plan.stage(plan.target).map_or_else(|| host_platform().architecture, |stage| stage.platform.architecture.clone());
+        plan.stage(plan.target).map_or_else(|| Platform::host().architecture, |stage| stage.platform.architecture.clone());
     let finished = image_config::ImageMetadata {
         state: &built.state,
         history,

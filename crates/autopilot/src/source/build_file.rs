@@ -95,7 +95,7 @@ impl BuildFile {
     /// Returns the names of the images that a build starts from or copies from.
     pub fn base_images(request: &BuildRequest) -> Result<Vec<String>> {
         let recipe = recipe::read(recipe::Kind::from_file_name(&request.file), &request.text)?;
-        let options = Options { build_args: request.build_args.clone(), ..Options::new(Platform::linux("amd64")) };
+        let options = Options { build_args: request.build_args.clone(), ..Options::new(Platform::host()) };
         Ok(Plan::new(&recipe.build, &options)?.images().into_iter().map(|(name, _)| name).collect())
     }
 }

@@ -93,6 +93,13 @@ fn the_package_on_arm64() {
     eventually(TIMEOUT, "the page is served", || debian.lab.curl(&format!("http://{ADDRESS}:8080")).text() == "tiny");
     assert_eq!(debian.sh("roost exec web -- /bin/busybox uname -m"), "aarch64");
     assert_eq!(debian.sh("roost exec web -- /bin/busybox grep Seccomp: /proc/1/status"), "Seccomp:\t2");
+
+    // The command line and the builder must both select the longer stage.
+    let stages = r"FROM page AS on-amd64\nFROM page AS on-arm64\nRUN busybox uname -m >/built\nFROM on-$TARGETARCH\n";
+    debian.sh(&format!("mkdir source; printf '{stages}' >source/Dockerfile"));
+    assert!(debian.sh("roost build source -t built --dry-run").contains("in 3 steps"));
+    debian.sh("roost build source -t built");
+    assert_eq!(debian.sh("roost run --rm built -- /bin/busybox cat /built"), "aarch64");
 }
 
 fn install_upgrade_and_purge(release: &str) {

@@ -29,6 +29,15 @@ impl Platform {
         Self { os: "linux".to_owned(), architecture, variant }
     }
 
+    /// Returns the platform that this program was compiled for.
+    pub fn host() -> Self {
+        Self::linux(match std::env::consts::ARCH {
+            "x86" => "386",
+            "powerpc64" => "ppc64le",
+            other => other,
+        })
+    }
+
     /// Returns the predefined build arguments for this platform, such as `TARGETARCH`. `prefix` is `TARGET` or `BUILD`.
     pub fn variables(&self, prefix: &str) -> [(String, String); 4] {
         [

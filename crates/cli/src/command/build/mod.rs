@@ -255,8 +255,8 @@ pub fn plan(request: &BuildRequest) -> Result<Plan> {
     let options = Options {
         target: request.target.clone(),
         build_args: request.build_args.clone(),
-        // The choice of platform does not matter for this local check.
-        ..Options::new(Platform::linux("amd64"))
+        // `TARGETARCH` can select the base images to prepare. The builder plans again for its own platform.
+        ..Options::new(Platform::host())
     };
     Ok(Plan::new(&recipe.build, &options)?)
 }
