@@ -1,5 +1,6 @@
 //! Decides the steps of an upgrade of Roost itself, from the stored record and from what the servers say.
 
+pub mod earlier_release;
 pub mod requests;
 #[cfg(test)]
 mod tests;

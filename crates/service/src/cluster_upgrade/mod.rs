@@ -23,7 +23,7 @@ use api::{
 use architectures::Pair;
 use cluster::{CachedState, Cluster, Transaction, codec::decode};
 use futures_util::future::join_all;
-use plan::cluster_upgrade::{Action, Situation, obstacle, rank, requests};
+use plan::cluster_upgrade::{Action, Situation, earlier_release, obstacle, rank, requests};
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::timeout;
 use wire::client::Client;
@@ -83,11 +83,11 @@ impl ClusterUpgrades {
             let last = self.situation(&txn.cached()).ok_or_else(|| Error::conflict("the cluster has had no upgrade"))?;
             let upgrade = &last.upgrade;
             match request {
-                ClusterUpgradeRequest::Rollback => self.stage(
-                    txn,
-                    &requests::roll_back(upgrade, format)?,
-                    format!("roll the cluster back to {}", upgrade.previous),
-                ),
+                ClusterUpgradeRequest::Rollback => {
+                    let fresh = requests::roll_back(upgrade, format)?;
+                    earlier_release::check_objects(&upgrade.previous, &txn.state())?;
+                    self.stage(txn, &fresh, format!("roll the cluster back to {}", upgrade.previous))
+                }
                 _ => self.stage(txn, &requests::confirm(&last)?, format!("confirm the upgrade to {}", upgrade.new)),
             }
         });
@@ -99,6 +99,7 @@ impl ClusterUpgrades {
         let format = self.stored_format().await?;
         for pair in &given {
             requests::check_format(&pair.new, format)?;
+            earlier_release::check_objects(&pair.new, &self.cluster.state())?;
         }
         let stored = self.stored_pairs().await?;
         let decide = |cached: &CachedState| {

@@ -8,6 +8,7 @@ use api::{
     },
     view::ChangeSummary,
 };
+use serde_json::{Value, json};
 use sim::Cluster;
 use std::io::Cursor;
 
@@ -115,6 +116,17 @@ fn one_manager_upgrades_itself_and_an_offline_server_follows_later() {
         assert_refused(request(cluster, Request::Rollback).await, Kind::Conflict, "is confirmed");
         cluster.server(2).power_on();
         cluster.wait_until(async || require(upgraded(cluster) == 3, "all are upgraded")).await.unwrap();
+    });
+}
+
+#[test]
+fn an_earlier_release_is_refused_while_it_cannot_read_an_object() {
+    sim::test(1, async |cluster| {
+        let client = cluster.client(cluster.leader());
+        let _: Value = client.put("/v1/networks/back", &json!({"internal": true})).await.unwrap();
+        assert_refused(start(cluster, "1", version("0.1.0")).await, Kind::Conflict, "these objects: network back (internal)");
+        let _: Value = client.delete("/v1/networks/back", &()).await.unwrap();
+        start(cluster, "1", version("0.1.0")).await.unwrap();
     });
 }
 

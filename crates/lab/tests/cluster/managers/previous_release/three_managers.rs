@@ -1,4 +1,4 @@
-//! Upgrades three managers of the previous release by hand, as `docs/upgrade.md` describes, while clients use their workloads.
+//! Upgrades three managers of the previous release in both ways of `docs/upgrade.md`, while clients use their workloads.
 
 use super::restart_daemon;
 use crate::managers::{
@@ -208,7 +208,7 @@ fn start_inserts(cluster: &Cluster) -> RequestLoop {
 }
 
 /// Upgrades one manager at a time, and the leader last. The cluster must accept writes after each.
-fn upgrade(cluster: &Cluster, writer: &Writer) {
+fn upgrade_by_hand(cluster: &Cluster, writer: &Writer) {
     let mut remaining = MANAGERS.to_vec();
     while !remaining.is_empty() {
         let leader = cluster.leader(&MANAGERS);
@@ -223,14 +223,47 @@ fn upgrade(cluster: &Cluster, writer: &Writer) {
         });
         eprintln!("the upgrade of {server} paused writes for {:.2?}", writer.longest_pause());
     }
+    ok(cluster, "cluster rotate-ca");
+}
+
+#[track_caller]
+fn wait_for_version(cluster: &Cluster, version: &str) {
+    eventually(TIMEOUT, &format!("all servers report {version}"), || {
+        let servers = cluster.try_get::<Vec<api::view::ServerView>>("s1", api::path::SERVERS);
+        servers.is_some_and(|all| all.iter().all(|one| one.spec.facts.version == version))
+    });
+}
+
+#[test]
+#[ignore = "long: needs a build of the release"]
+fn a_rolling_upgrade_loses_nothing_and_goes_back_once_the_release_can_read_all_objects() {
+    let cluster = &Cluster { lab: Lab::up(3) };
+    upgrade_under_load(cluster, |cluster, _| {
+        ok(cluster, &format!("cluster upgrade {}/new", cluster.lab.files().display()));
+        wait_for_version(cluster, env!("CARGO_PKG_VERSION"));
+    });
+    let data = || (ENDPOINTS.map(|endpoint| endpoint.read(cluster)), sql(cluster, "SELECT COUNT(*) FROM orders"));
+    let before = (processes(cluster), data());
+
+    ok(cluster, "channel add ops email smtp+plain://127.0.0.1 --from roost@example.org --to ops@example.org");
+    let refused = command(cluster, "s1", "cluster upgrade --rollback").run();
+    assert!(refused.code != 0 && refused.stderr.contains("cannot read these objects: channel ops"), "{refused}");
+    ok(cluster, "channel delete ops");
+    ok(cluster, "cluster upgrade --rollback");
+    wait_for_version(cluster, "0.1.0");
+    assert_eq!((processes(cluster), data()), before);
+    deploy(cluster, "3");
+    assert_eq!(data(), before.1);
 }
 
 #[test]
 #[ignore = "long: needs a build of the release"]
 fn a_site_a_database_a_compose_project_and_a_stateful_set_lose_no_request_and_no_data() {
-    let previous = PREVIOUS.binary();
-    let cluster = &Cluster { lab: Lab::up(3) };
-    install(previous, &cluster.lab.files().join("old"));
+    upgrade_under_load(&Cluster { lab: Lab::up(3) }, upgrade_by_hand);
+}
+
+fn upgrade_under_load(cluster: &Cluster, upgrade: fn(&Cluster, &Writer)) {
+    install(PREVIOUS.binary(), &cluster.lab.files().join("old"));
     install(lab::binary(), &cluster.lab.files().join("new"));
     create_cluster(cluster);
     let (before, pages) = (processes(cluster), ENDPOINTS.map(|endpoint| endpoint.read(cluster)));
@@ -240,7 +273,6 @@ fn a_site_a_database_a_compose_project_and_a_stateful_set_lose_no_request_and_no
     eventually(TIMEOUT, "the load runs before the upgrade", || rows() >= 10);
 
     upgrade(cluster, &writer);
-    ok(cluster, "cluster rotate-ca");
     cluster.wait_until_tolerates("s1", 1);
     // A new site shows that the running web server has loaded the new version's configuration.
     ok(cluster, "site add nginx1 new.example job:site:80");

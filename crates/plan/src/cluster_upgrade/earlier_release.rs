@@ -1,0 +1,41 @@
+//! Finds stored objects that an earlier release of the same format cannot decode. Its manager would not start with one of them.
+
+use api::{ClusterState, Error, Result, cluster::upgrade::Binary, resource::Spec, volume::Driver};
+
+/// The most objects that an error names.
+const MAX_NAMED: usize = 10;
+
+/// Checks that a binary can decode every stored object.
+pub fn check_objects(binary: &Binary, state: &ClusterState) -> Result<()> {
+    let mut found = if binary.facts.version == "0.1.0" { added_in_0_2(state) } else { Vec::new() };
+    if found.is_empty() {
+        return Ok(());
+    }
+    if found.len() > MAX_NAMED {
+        let rest = found.split_off(MAX_NAMED).len();
+        found.push(format!("and {rest} more"));
+    }
+    Err(Error::conflict(format!("{binary} cannot read these objects: {}", found.join(", ")))
+        .hint("delete them or remove the settings in brackets, and repeat the command"))
+}
+
+fn added_in_0_2(state: &ClusterState) -> Vec<String> {
+    let records = state.records.without_manifests().filter_map(|record| {
+        let setting = match &record.spec {
+            Spec::Channel(_) => "",
+            Spec::Network(network) if network.internal => " (internal)",
+            Spec::Autoscaler(rule) if rule.down_pace.is_some() => " (policy for scaling down)",
+            Spec::Vservice(service) if !service.endpoints.is_empty() => " (listed endpoints)",
+            Spec::Vservice(service) if service.local_in_cluster || service.local_on_servers => " (local traffic policy)",
+            _ => return None,
+        };
+        Some(format!("{} {}{setting}", record.spec.kind().as_str(), record.name))
+    });
+    let external = state.volumes.values().filter(|volume| volume.storage.driver == Driver::External);
+    // The plan of a job that waits for a tainted server stores the taint as its reason.
+    let tainted = state.servers.values().filter(|server| !server.taints.is_empty());
+    records
+        .chain(external.map(|volume| format!("volume {}", volume.name)))
+        .chain(tainted.map(|server| format!("server {} (taints)", server.name)))
+        .collect()
+}
