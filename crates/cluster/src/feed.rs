@@ -93,7 +93,7 @@ impl Touched {
 #[derive(Default)]
 pub struct Feed {
     log: watch::Sender<Log>,
-    /// Each [`SeparateActors`] holds a reference.
+    /// Counts the open watches: the [`SeparateActors`] of each holds a clone.
     separating: Arc<()>,
 }
 

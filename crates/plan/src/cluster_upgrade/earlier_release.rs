@@ -5,7 +5,7 @@ use api::{ClusterState, Error, Result, cluster::upgrade::Binary, resource::Spec,
 /// The most objects that an error names.
 const MAX_NAMED: usize = 10;
 
-/// Checks that a binary can decode every stored object.
+/// Fails if a stored object has a kind or setting that the binary's version is known to reject.
 pub fn check_objects(binary: &Binary, state: &ClusterState) -> Result<()> {
     let mut found = if binary.facts.version == "0.1.0" { added_in_0_2(state) } else { Vec::new() };
     if found.is_empty() {
