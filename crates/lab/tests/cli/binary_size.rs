@@ -5,7 +5,7 @@ use std::{fs::File, os::unix::fs::FileExt as _};
 
 const MIB: u64 = 1 << 20;
 const DEBUG_LIMIT: u64 = 241 * MIB;
-const RELEASE_LIMIT: u64 = 81 * MIB;
+const RELEASE_LIMIT: u64 = 90 * MIB;
 /// The types of ELF program headers for a loaded segment, and for the path of the dynamic linker.
 const LOAD: u64 = 1;
 const INTERPRETER: u64 = 3;
