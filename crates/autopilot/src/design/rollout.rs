@@ -20,9 +20,11 @@ fn may_overlap(draft: &Draft, facts: &Facts, paths: &[&String]) -> (bool, &'stat
     let has_database = draft.all(Kind::Db).next().is_some() || variables.any(|name| name == "DATABASE_URL");
     let is_file_url = facts.choices.variables.values().any(|value| value.starts_with("sqlite") || value.starts_with("file:"));
     let earlier = facts.cluster.own.main_definition().filter(|job| job.template.volumes().count() == paths.len());
+    if let (None, Input::Deployed { .. }, Some(job)) = (facts.choices.overlap, &facts.input, earlier) {
+        return (job.update.share_volumes, "the last deployment decided so");
+    }
     match (facts.choices.overlap, &facts.input) {
         (Some(asked), _) => (asked, "--overlap says so"),
-        (None, Input::Deployed { .. }) if let Some(job) = earlier => (job.update.share_volumes, "the last deployment decided so"),
         (None, Input::Image { files: Some(files), .. }) if is_file_url || dependencies::sqlite(files).is_some() => {
             (false, "it may keep a database file there")
         }

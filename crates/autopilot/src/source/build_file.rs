@@ -40,12 +40,12 @@ impl BuildFile {
         let has = |name: &str| files.contains_key(name);
         let is_python = ["requirements.txt", "pyproject.toml", "Pipfile"].into_iter().any(has);
         // A Python application often has a package.json for its scripts and styles.
-        let runs_node = processes.web.as_deref().is_some_and(node::is_command);
+        let runs_python = is_python && !processes.web.as_deref().is_some_and(node::is_command);
+        if let Some(other) = other_language(files).filter(|_| !runs_python) {
+            return Err(no_dockerfile(&format!("Autopilot generates none for {other}")));
+        }
         let (kind, text, unpublished) = match ["", "public", "dist"].into_iter().find(|folder| has(&index_of(folder))) {
-            _ if is_python && !runs_node => ("a Python application", python::dockerfile(files, &processes)?, ""),
-            _ if let Some(other) = other_language(files) => {
-                return Err(no_dockerfile(&format!("Autopilot generates none for {other}")));
-            }
+            _ if runs_python => ("a Python application", python::dockerfile(files, &processes)?, ""),
             _ if has("package.json") && node::is_server(files, &processes)? => {
                 ("a Node application", node::server(files, &processes)?, "")
             }
