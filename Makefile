@@ -68,7 +68,7 @@ vm: packages ## Fetch the parts of the virtual machine that some tests run in
 vm-arm64: vm ## Fetch the emulator and build the debug binary for the long test of arm64
 	@rm -f $(ARM64)/debug/roost
 	@.ci/vm $(TARGET_DIR)/vm/arm64 arm64
-	dist/build-arm64 $(TARGET_DIR)/rust-std $(LOCKED)
+	dist/build-arm64 $(TARGET_DIR)/rust-arm64 $(LOCKED)
 
 helm:
 	@[[ -n "$(ROOST_KUBE_TOOLS)" || -z "$(HAS_HELM)" ]] || .ci/kubernetes/tools $(HELM_PREFIX) helm
@@ -90,7 +90,7 @@ build: ## Build the static release binary
 	@echo "$(RELEASE): static, $$(du -h $(RELEASE) | cut -f1)"
 
 build-arm64: ## Cross-compile the static release binary for arm64
-	dist/build-arm64 $(TARGET_DIR)/rust-std --release $(LOCKED)
+	dist/build-arm64 $(TARGET_DIR)/rust-arm64 --release $(LOCKED)
 
 # Clippy acts as the compiler, so linting needs no separate pass. Running `cargo clippy` after a build would check every
 # dependency again. Clippy skips optimisations, so the release build uses plain rustc.
