@@ -5,6 +5,7 @@ use crate::config::{self, Config, Locked, Member};
 use api::{
     Error, Name, Result,
     cluster::managers::{
+        history::History,
         host::{HostMember, MemberFault},
         verdict::Verdict,
     },
@@ -60,9 +61,15 @@ async fn survey(files: &Files, config: &Config, member: &Member) -> Result<Surve
         addresses.keys().cloned().zip(answers).filter_map(|(name, answer)| Some((name, answer.ok()??))).collect_map();
     let verdict = match original {
         Some(original) if original.id == member.id => Verdict::Reject(MemberFault::Cloned { original: member.address }),
-        _ => history.compare(own, member.id, &others),
+        _ => with_new_generations(history, files, member).compare(own, member.id, &others),
     };
     Ok(Survey { verdict, asked: addresses.len(), answered, has_quorum: others.values().any(HostMember::votes_in_quorum) })
+}
+
+/// Adds the generations that the member has written while the others were asked, because their answers may already record those.
+/// Its records of the others stay as they were, because those must not be newer than the answers.
+pub(super) fn with_new_generations(earlier: History, files: &Files, member: &Member) -> History {
+    History { generations: files.history(member).generations, ..earlier }
 }
 
 async fn ask(server: &Name, address: IpAddr, identity: &Identity) -> Result<Option<HostMember>> {

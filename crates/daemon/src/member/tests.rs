@@ -1,7 +1,7 @@
 //! Tests of the changes of a server's role, in a temporary state directory. The conversions run the installed etcd.
 
 use super::{
-    convert,
+    comparison, convert,
     files::{self, Files, RETENTION, WAL},
     history, host, log, salvage,
     scratch::{RECOVERING, Scratch},
@@ -201,6 +201,23 @@ fn a_replaced_members_copy_and_mirror_stay_until_its_successor_is_complete() {
     history::update(files, history::Running { id: 2, version: "3.5.16".to_owned() }, &history_update(), 7).unwrap();
     wait_for_expiry();
     assert!(!files.data(&former).exists());
+}
+
+#[test]
+fn an_update_during_a_comparison_makes_no_disk_look_reverted() {
+    let server = Server::new(false);
+    let (files, member) = (&server.files, server.set_up(1, Manager).unwrap());
+    let apply = |update: &HistoryUpdate| {
+        history::update(files, history::Running { id: 1, version: "3.5.16".to_owned() }, update, 7).unwrap()
+    };
+    let (first, other) = (apply(&history_update()), "s2".parse::<Name>().unwrap());
+    let (earlier, members) = (files.history(&member), [name(), other.clone()].into());
+    let recorded = apply(&HistoryUpdate { members, records: [(other, first)].into(), advance: true, ..history_update() });
+    assert!(earlier.has_forgotten(1, Some(&recorded)));
+
+    let compared = comparison::with_new_generations(earlier.clone(), files, &member);
+    assert!(!compared.has_forgotten(1, Some(&recorded)));
+    assert_eq!(compared.records, earlier.records);
 }
 
 #[tokio::test]

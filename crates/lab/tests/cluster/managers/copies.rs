@@ -37,6 +37,24 @@ fn wait_until_whole(cluster: &Cluster) {
     cluster.wait_until_tolerates(cluster.leader(&MANAGERS), 1);
 }
 
+/// A member without a quorum keeps asking the others whether its disk was reverted, and the partition can end during a question.
+#[test]
+#[ignore = "long: partitions a follower thirty times"]
+fn a_follower_keeps_its_copy_through_partitions() {
+    let cluster = &Cluster::up(3);
+    wait_until_whole(cluster);
+    let follower = others(cluster.leader(&MANAGERS))[0];
+    let (before, writer) = (member_directory(cluster, follower), Writer::start(cluster, &others(follower)));
+    for round in 0..30 {
+        cluster.partition(follower, &others(follower));
+        std::thread::sleep(Duration::from_millis(5_000 + round * 130));
+        cluster.reconnect(follower);
+        wait_until_whole(cluster);
+        assert_eq!(member_directory(cluster, follower), before, "the member was replaced in round {round}");
+    }
+    writer.finish();
+}
+
 #[test]
 #[ignore = "long: restarts a manager twice, and replaces its member"]
 fn a_member_with_a_short_database_or_damaged_keys_gets_new_ones() {
