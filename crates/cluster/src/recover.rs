@@ -23,12 +23,18 @@ use api::{
     report::strays::LostIds,
     resource::{Manifest, Record, Spec},
     spec::ContainerSpec,
+    stack::directories::{self, DirectoryList},
 };
 use bytes::Bytes;
 use imbl::OrdMap;
 pub use plan::backup::consolidate::{ServerContents, volume_name};
 use serde::Serialize;
-use std::{collections::BTreeMap, fmt::Display, path::Path, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Display,
+    path::Path,
+    sync::Arc,
+};
 use store::{Commit, Entry, Store, embedded::Embedded};
 use wire::{encryption::SealKey, identity::Authority};
 
@@ -98,9 +104,28 @@ impl RecoveredStore {
             plan::storage::volume::pin_saved(state, &manager.name, parts);
         }
         make_only_manager(state, &manager.name);
+        if gather {
+            notes.extend(self.gather_directories(&manager.name)?);
+        }
         notes.extend(self.pause_backups());
         notes.extend(self.pause_fleets());
         notes.extend(self.keep_dependents());
+        Ok(notes)
+    }
+
+    /// Records the stacks' directories on `home`, where their jobs now mount them.
+    fn gather_directories(&mut self, home: &Name) -> Result<BTreeSet<String>> {
+        let mut notes = BTreeSet::new();
+        for (key, value) in &mut self.entries {
+            let Some(stack) = key.strip_prefix(directories::KEY_PREFIX) else { continue };
+            let mut list: DirectoryList = crate::codec::decode(key, value)?;
+            for host in list.directories.iter_mut().filter_map(|directory| directory.host.as_mut()) {
+                let (old, path) = (std::mem::replace(&mut host.server, home.clone()), &host.path);
+                let note = format!("stack {stack} used {path} on {old}, which is in no backup: copy it to the same path here");
+                notes.insert(api::error::sanitise_message(note));
+            }
+            *value = encode(&list)?;
+        }
         Ok(notes)
     }
 
@@ -324,6 +349,23 @@ mod tests {
             let file = directory.path().join(name);
             RecoveredStore::read(&backup).unwrap().write(&file, Span(0)).await.unwrap();
             assert_eq!(sample::open(Arc::new(Embedded::open(&file).unwrap()), &scope).await.state().job_plans, plans);
+        }
+    }
+
+    #[tokio::test]
+    async fn the_directories_of_stacks_follow_their_jobs_to_the_only_server() {
+        let (mut backup, directory, scope) = (back_up(&*sample::store().await).await, tempfile::tempdir().unwrap(), Scope::new());
+        let list = r#"{"directories": [{"path": "uploads", "host": {"server": "s2", "path": "/srv/uploads"}}, {"path": "db"}]}"#;
+        backup.store.insert(format!("{}notes", directories::KEY_PREFIX), list.to_owned());
+        for (gather, expected) in [(true, "s1"), (false, "s2")] {
+            let (mut recovered, file) = (RecoveredStore::read(&backup).unwrap(), directory.path().join(expected));
+            let manager = ServerSpec::clone(&recovered.state.servers["s1"]);
+            let notes = recovered.adapt(&manager, &ServerContents::default(), gather).unwrap();
+            assert_eq!(notes.iter().any(|note| note.starts_with("stack notes used /srv/uploads on s2")), gather, "{notes:?}");
+            recovered.write(&file, Span(0)).await.unwrap();
+            let cached = sample::open(Arc::new(Embedded::open(&file).unwrap()), &scope).await.cached();
+            let hosts = cached.stack_directories["notes"].directories.iter().map(|one| Some(one.host.as_ref()?.server.as_str()));
+            assert_eq!(hosts.collect::<Vec<_>>(), [Some(expected), None]);
         }
     }
 

@@ -6,7 +6,7 @@ use super::{
     export::{self, Detail},
     item::{Item, ItemSpec},
     removal::STOP_TIMEOUT,
-    resource, sites,
+    resource, sites, undo,
 };
 use crate::{
     objects::members::{is_stopping, lacks_image},
@@ -71,7 +71,7 @@ impl Stacks {
             self.agents.refresh_ports(&[HTTP, HTTPS], None).await;
         }
         change.listed.extend(items.iter().map(|item| item.object.clone()));
-        for item in with_database_passes(&self.cluster.state(), items) {
+        for item in adapted(&self.cluster.state(), change, items) {
             // Servers check some kinds against the objects before them. A dry run of those objects provides that state.
             let mut staged = None;
             if involves_servers(item.object.kind) {
@@ -175,6 +175,15 @@ impl Stacks {
         let prepared = Box::pin(self.resources.prepare(actor, request, staged.as_ref())).await?;
         Ok(Ready::Resource(Box::new(prepared)))
     }
+}
+
+/// Returns the items as they have to be staged in the present cluster.
+fn adapted(state: &ClusterState, change: &mut Change<'_>, mut items: Vec<Item>) -> Vec<Item> {
+    for item in items.iter_mut().filter(|_| change.purpose == Purpose::Undo) {
+        change.warnings.extend(undo::keep_servers(state, item));
+        change.warnings.extend(undo::keep_pause(state, item));
+    }
+    with_database_passes(state, items)
 }
 
 fn put_request(id: &ResourceId, spec: &Spec, options: PutOptions) -> Result<PutRequest> {

@@ -30,7 +30,7 @@ volumes:
 ";
 
 /// Writes a file into the directory `shop`, and returns the directory.
-fn write(lab: &Lab, name: &str, text: &str) -> String {
+pub(super) fn write(lab: &Lab, name: &str, text: &str) -> String {
     let directory = lab.files().join("shop");
     fs::create_dir_all(&directory).unwrap();
     fs::write(directory.join(name), text).unwrap();
@@ -39,7 +39,7 @@ fn write(lab: &Lab, name: &str, text: &str) -> String {
 
 /// Writes the stack's file, and runs a command with `-f` and its directory.
 #[track_caller]
-fn run(lab: &Lab, line: &str, text: &str) -> Output {
+pub(super) fn run(lab: &Lab, line: &str, text: &str) -> Output {
     lab.roost(&words(&format!("{line} -f {}", write(lab, "stack.yaml", text))))
 }
 

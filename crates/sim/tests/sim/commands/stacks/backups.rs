@@ -1,0 +1,31 @@
+//! Tests the messages about backups of a stack's parts.
+
+use super::files::{run, write};
+use crate::commands::harness::{fails, ok, with_tiny};
+
+const SHOP: &str = "
+stack: shop
+jobs:
+  db: {image: tiny}
+  web: {image: tiny, after: [db, shared], mounts: ['data:/data']}
+volumes:
+  data: {}
+backups:
+  data: {subject: volume/data, to: /backups, passphrase: {file: passphrase}, paused: true}
+  web: {subject: job/web, to: /backups, passphrase: {file: passphrase}, paused: true, hooks: {check: none}}
+";
+
+#[test]
+fn a_backup_warns_only_about_dependencies_outside_its_stack() {
+    with_tiny(1, |lab| {
+        write(lab, "passphrase", "correct horse battery");
+        ok(lab, "job add tiny 1 --name shared");
+        run(lab, "apply", SHOP).assert_code(0);
+        ok(lab, "backup run web");
+        let warnings = ok(lab, "backup list").stderr;
+        assert!(warnings.contains("job shared is not saved") && !warnings.contains("job db is not saved"), "{warnings}");
+        fails(lab, "backup add shop --to /backups", 3, "shop is a stack");
+        ok(lab, "backup run data");
+        fails(lab, "backup restore data --replace", 4, "roost job stop web");
+    });
+}
