@@ -5,7 +5,9 @@ use api::{
     ClusterState, Name,
     backup::{PROOF_LABEL, Subject},
     error::sanitise_message,
+    object::{ObjectKind, ObjectRef},
     plan::Owner,
+    resource::Kind,
     spec::{ContainerTemplate, Mount, PodTemplate},
     volume::anonymous::Slot,
 };
@@ -38,7 +40,7 @@ pub fn warnings(state: &ClusterState, subject: &Subject, parts: &BTreeMap<Name, 
         };
         all.extend(unsaved_data(state, owner, template, is_saved));
         if *subject != Subject::Cluster {
-            all.extend(dependencies(owner, template));
+            all.extend(dependencies(state, owner, template));
         }
     }
     truncate(all)
@@ -99,10 +101,23 @@ fn anonymous_volumes(state: &ClusterState, owner: Owner<'_>, member: &ContainerT
     job::homes(state, name).into_keys().flat_map(mounts).collect()
 }
 
-/// Returns a warning for each network, container or job that must exist before this container or job can be restored.
-fn dependencies(owner: Owner<'_>, template: &PodTemplate) -> impl Iterator<Item = String> {
-    let networks = template.attachments.iter().map(|attachment| format!("the network {}", attachment.network));
-    let earlier = template.after.iter().map(|after| format!("the container or job {}", after.name));
+/// Returns a warning for each network, container or job that must exist before this container or job can be restored. The
+/// parts of its own stack are left out, because a deployment creates them together.
+fn dependencies(state: &ClusterState, owner: Owner<'_>, template: &PodTemplate) -> Vec<String> {
+    let workloads = [ObjectKind::Job, ObjectKind::Container, Kind::Db.into()];
+    let stack_of = |kinds: &[ObjectKind], name: &str| {
+        let owner_of = |kind: &ObjectKind| state.metadata.get(&ObjectRef::new(*kind, name).path())?.owner.as_ref();
+        kinds.iter().filter_map(owner_of).find(|owner| owner.kind == ObjectKind::Stack)
+    };
+    let own = stack_of(&workloads, owner.name().as_str());
+    let is_outside = |kinds: &[ObjectKind], name: &str| own.is_none() || stack_of(kinds, name) != own;
+    let networks = template.attachments.iter().filter(|one| is_outside(&[Kind::Network.into()], one.network.as_str()));
+    let networks = networks.map(|attachment| format!("the network {}", attachment.network));
+    let earlier = template.after.iter().filter(|after| is_outside(&workloads, after.name.as_str()));
+    let earlier = earlier.map(|after| format!("the container or job {}", after.name));
     let subject = as_subject(owner);
-    networks.chain(earlier).map(move |needed| format!("{needed} is not saved, and must exist before {subject} can be restored"))
+    networks
+        .chain(earlier)
+        .map(|needed| format!("{needed} is not saved, and must exist before {subject} can be restored"))
+        .collect()
 }

@@ -58,6 +58,11 @@ fn suggest_fix(view: SchedulingContext<'_, '_>, counts: &[Rejection<'_>]) -> Str
         Reason::Data(home) if host(home).unschedulable.is_some_and(is_down) => {
             Some((0, format!("start {} again, which has its data", host(home).spec.name)))
         }
+        Reason::Unschedulable(why) if is_down(why) => {
+            let listed = view.request.allowed.as_ref()?;
+            let server = count.servers.iter().find(|server| listed.contains(server))?;
+            Some((1, format!("start {} again, which is among the servers asked for", host(*server).spec.name)))
+        }
         Reason::Volume(affinity) => Some((0, format!("see: roost volume show {}", affinity.volume))),
         Reason::Memory => Some((1, format!("try a smaller --memory, or {ADD_SERVER}"))),
         Reason::Cpu => Some((2, format!("try a smaller --cpu, or {ADD_SERVER}"))),

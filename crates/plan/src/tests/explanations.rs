@@ -54,6 +54,12 @@ fn every_reason_is_counted() {
 }
 
 #[test]
+fn a_job_that_is_tied_to_a_lost_server_needs_no_other() {
+    let why = three_servers("lose s2\nlose s3\njob web 1 on=s3\nsettle").why("web/1");
+    assert!(why.contains("fix: start s3 again, which is among the servers asked for"), "{why}");
+}
+
+#[test]
 fn the_per_server_limit_is_explained() {
     let world = three_servers("job web 7 per=2\nsettle");
     insta::assert_snapshot!(world.why("web/7"), @r#"

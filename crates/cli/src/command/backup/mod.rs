@@ -86,6 +86,10 @@ async fn resolve_subject(client: &Client, text: &str) -> Result<Subject> {
         (Some(other), true) => Err(Error::usage(format!("{text} is ambiguous: write {other} or volume/{text}"))),
         (Some(other), false) => Ok(other),
         (None, true) => Ok(Subject::Volume(text.to_owned())),
+        (None, false) if Name::parse("stack", text).is_ok() && exists(api::stack::PATH).await => {
+            Err(Error::not_found(format!("{text} is a stack: give each of its volumes and databases a backup"))
+                .hint(format!("see: roost stack show {text}")))
+        }
         (None, false) => Err(Error::not_found(format!("no volume, container or database {text:?}, and no job"))),
     }
 }

@@ -109,5 +109,8 @@ pub fn stopped(state: &ClusterState, target: &Subject, deliveries: &[Delivery]) 
         // A pending instance may be waiting for this very volume. The agent keeps it from starting while the data is replaced.
         phase.is_some_and(|phase| is_target || mounts && phase != Phase::Pending)
     });
-    user.map_or(Ok(()), |(owner, at)| Err(Error::conflict(format!("{} is running: stop it first", owner.instance_name(at)))))
+    let Some((owner, at)) = user else { return Ok(()) };
+    let error = Error::conflict(format!("{} is running: stop it first", owner.instance_name(at)));
+    let is_job = matches!(owner, Owner::Job(_));
+    Err(if is_job { error.hint(format!("to stop all its instances: roost job stop {}", owner.name())) } else { error })
 }
