@@ -24,6 +24,8 @@ use wire::server::{ApiError, Body, Json, Opaque};
 const DESIGN: &str = "/v1/stacks/{name}/design";
 const GIT: &str = "/v1/stacks/{name}/git";
 const PUSH: &str = "/v1/stacks/{name}/push";
+const REFS_TYPE: &str = "application/x-git-receive-pack-advertisement";
+const RESULT_TYPE: &str = "application/x-git-receive-pack-result";
 
 /// The OpenAPI operations of these routes.
 pub const OPERATIONS: &[Operation] = &[
@@ -37,8 +39,10 @@ pub const OPERATIONS: &[Operation] = &[
         .json_response::<ChangeSummary>(),
     get(PUSH, "advertise_refs", "List an application's refs, in git's smart HTTP protocol")
         .query::<ServiceQuery>()
-        .answers_bytes(),
-    post(PUSH, "receive_push", "Build and deploy a commit, in git's smart HTTP protocol").takes_bytes().answers_bytes(),
+        .answers_media_type(REFS_TYPE),
+    post(PUSH, "receive_push", "Build and deploy a commit, in git's smart HTTP protocol")
+        .takes_bytes()
+        .answers_media_type(RESULT_TYPE),
 ];
 
 pub fn routes() -> Router<ApiState> {
@@ -87,7 +91,7 @@ async fn advertise(
         return Err(ApiError(Error::usage("Roost only receives pushes, so nothing can be cloned or fetched from it")));
     }
     let refs = subject.advertise(&actor, &name).await?;
-    Ok(git_response("application/x-git-receive-pack-advertisement", [ADVERTISEMENT_HEADER, &refs].concat().into()))
+    Ok(git_response(REFS_TYPE, [ADVERTISEMENT_HEADER, &refs].concat().into()))
 }
 
 async fn receive(
@@ -98,5 +102,5 @@ async fn receive(
     let request = StreamReader::new(body.into_data_stream().map_err(std::io::Error::other));
     let mut parts = subject.receive(&actor, &name, request).await?;
     let answer = futures_util::stream::poll_fn(move |context| parts.poll_recv(context).map(|part| part.map(Ok::<_, Error>)));
-    Ok(git_response("application/x-git-receive-pack-result", HttpBody::from_stream(answer)))
+    Ok(git_response(RESULT_TYPE, HttpBody::from_stream(answer)))
 }

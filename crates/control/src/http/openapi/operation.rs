@@ -23,7 +23,8 @@ enum Body {
 enum ResponseBody {
     Json(Type),
     Tar,
-    Bytes,
+    /// Binary data of this media type.
+    Bytes(&'static str),
     Text,
     /// The connection is upgraded and then carries frames of [`stream`].
     Upgrade,
@@ -111,7 +112,11 @@ impl Operation {
     }
     /// Declares a binary response.
     pub const fn answers_bytes(self) -> Self {
-        Self { answer: Some(ResponseBody::Bytes), ..self }
+        self.answers_media_type("application/octet-stream")
+    }
+    /// Declares a binary response that has a media type of its own.
+    pub const fn answers_media_type(self, media_type: &'static str) -> Self {
+        Self { answer: Some(ResponseBody::Bytes(media_type)), ..self }
     }
     /// Declares a response in the Prometheus text format.
     pub const fn answers_text(self) -> Self {
@@ -195,7 +200,7 @@ impl Operation {
         let answer = self.answer.and_then(|answer| match answer {
             ResponseBody::Json(answer) => Some(json_of(answer, generator)),
             ResponseBody::Tar => Some(archive()),
-            ResponseBody::Bytes => Some(("application/octet-stream", json!({}))),
+            ResponseBody::Bytes(media_type) => Some((media_type, json!({}))),
             ResponseBody::Text => Some(("text/plain", json!({"schema": {"type": "string"}}))),
             ResponseBody::Upgrade => None,
         });
