@@ -113,7 +113,7 @@ impl RecoveredStore {
         Ok(notes)
     }
 
-    /// Records the stacks' directories on `home`, where their jobs now mount them.
+    /// Makes `home` the recorded server of every stack's bind-mounted directories. Returns notes that ask the user to copy them.
     fn gather_directories(&mut self, home: &Name) -> Result<BTreeSet<String>> {
         let mut notes = BTreeSet::new();
         for (key, value) in &mut self.entries {

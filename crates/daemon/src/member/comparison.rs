@@ -67,7 +67,7 @@ async fn survey(files: &Files, config: &Config, member: &Member) -> Result<Surve
 }
 
 /// Adds the generations that the member has written while the others were asked, because their answers may already record those.
-/// Its records of the others stay as they were, because those must not be newer than the answers.
+/// What it knows about the other members is not read again: a record newer than an answer would make that member look reverted.
 pub(super) fn with_new_generations(earlier: History, files: &Files, member: &Member) -> History {
     History { generations: files.history(member).generations, ..earlier }
 }

@@ -97,7 +97,7 @@ fn the_package_on_arm64() {
     // The command line and the builder must both select the longer stage.
     let stages = r"FROM page AS on-amd64\nFROM page AS on-arm64\nRUN busybox uname -m >/built\nFROM on-$TARGETARCH\n";
     debian.sh(&format!("mkdir source; printf '{stages}' >source/Dockerfile"));
-    assert!(debian.sh("roost build source -t built --dry-run || test $? = 2").contains("in 3 steps"));
+    assert!(debian.sh("roost build source -t built --dry-run && exit 1; test $? = 2").contains("in 3 steps"));
     debian.sh("roost build source -t built");
     assert_eq!(debian.sh("roost run --rm built -- /bin/busybox cat /built"), "aarch64");
 }

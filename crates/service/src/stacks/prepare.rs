@@ -177,7 +177,7 @@ impl Stacks {
     }
 }
 
-/// Returns the items as they have to be staged in the present cluster.
+/// Returns the items to stage: those of an undo are adapted to the present cluster, and a database with new clients comes twice.
 fn adapted(state: &ClusterState, change: &mut Change<'_>, mut items: Vec<Item>) -> Vec<Item> {
     for item in items.iter_mut().filter(|_| change.purpose == Purpose::Undo) {
         change.warnings.extend(undo::keep_servers(state, item));

@@ -37,7 +37,7 @@ fn wait_until_whole(cluster: &Cluster) {
     cluster.wait_until_tolerates(cluster.leader(&MANAGERS), 1);
 }
 
-/// A member without a quorum keeps asking the others whether its disk was reverted, and the partition can end during a question.
+/// A partitioned member keeps checking whether its disk was reverted. A reconnection during that check must not make it fail.
 #[test]
 #[ignore = "long: partitions a follower thirty times"]
 fn a_follower_keeps_its_copy_through_partitions() {
