@@ -6,6 +6,7 @@ use crate::{
     config::{self, Config},
     processes::{
         logging::LogWriter,
+        memory,
         supervisor::{self, Child},
     },
 };
@@ -42,6 +43,7 @@ where
 {
     start_logging();
     raise_open_file_limit();
+    memory::start_trimming();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(WORKER_THREADS)
         .max_blocking_threads(MAX_BLOCKING_THREADS)

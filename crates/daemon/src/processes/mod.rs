@@ -6,6 +6,7 @@ pub mod discovery_endpoint;
 pub mod dns_server;
 pub mod logging;
 pub mod manager;
+mod memory;
 pub mod shutdown;
 pub mod store;
 pub mod supervisor;
