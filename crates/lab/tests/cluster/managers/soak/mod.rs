@@ -8,11 +8,12 @@ mod verdict;
 mod workload;
 
 use super::{
-    fixture::{Cluster, MANAGERS, others},
+    fixture::{Cluster, MANAGERS, TIMEOUT, others},
     lost_server::start_load,
     writer::Writer,
 };
-use lab::{Lab, Process};
+use api::cluster::audit::AuditChain;
+use lab::{Lab, Process, eventually};
 use measure::Samples;
 use verdict::MIN_SAMPLES;
 use workload::Workload;
@@ -32,6 +33,20 @@ fn lasting_processes(lab: &Lab, workload: &Workload<'_>) -> Vec<(String, Process
     all
 }
 
+/// Fills the audit log's chains of accesses and of attempts. Reading a missing config adds an entry to both.
+fn fill_audit_log(cluster: &Cluster, server: &str) {
+    const CLIENTS: u64 = 20;
+    let socket = cluster.socket(server);
+    let reads = AuditChain::Access.retention().max(AuditChain::Attempt.retention()).div_ceil(CLIENTS);
+    std::thread::scope(|scope| {
+        for _ in 0..CLIENTS {
+            scope.spawn(|| {
+                (0..reads).for_each(|_| eventually(TIMEOUT, "a read is answered", || socket.read("missing").is_some()))
+            });
+        }
+    });
+}
+
 #[test]
 #[ignore = "long: runs for an hour"]
 fn resource_use_levels_off_under_deployments_and_faults() {
@@ -39,7 +54,8 @@ fn resource_use_levels_off_under_deployments_and_faults() {
     let cluster = &Cluster::up(4);
     let (lab, workload) = (&cluster.lab, Workload::prepare(cluster));
     let (steady, processes) = (others(workload.victim), lasting_processes(lab, &workload));
-    // The rounds alone would take many hours to fill the audit log.
+    // The rounds alone would take many hours to fill the audit log. The writer fills its chain of changes.
+    fill_audit_log(cluster, cluster.leader(&steady));
     let writer = Writer::start(cluster, &steady);
     let load = start_load(cluster, &steady);
     eprintln!("soak: {} leads, and faults affect {} and the worker; sizes are in KiB", cluster.leader(&steady), workload.victim);
