@@ -1,6 +1,6 @@
 //! What the API keeps in memory between the requests of a client. A new leader starts without it.
 
-use crate::commands::Commands;
+use crate::{commands::Commands, streams::half_closed::HalfClosed};
 use api::{Error, InstanceId, Result};
 use base::{supervise::Scope, sync::IgnorePoison as _};
 use std::{
@@ -17,6 +17,7 @@ pub struct Sessions {
     /// Runs the streams that outlive their requests.
     pub scope: Scope,
     pub commands: Commands,
+    pub half_closed: HalfClosed,
     open: Arc<Mutex<BTreeMap<String, usize>>>,
     /// The number of attached streams, by container and client.
     attached: Arc<Mutex<BTreeMap<String, usize>>>,
@@ -43,7 +44,13 @@ impl Drop for Permit {
 
 impl Sessions {
     pub fn new(scope: Scope) -> Self {
-        Self { scope, commands: Commands::default(), open: Arc::default(), attached: Arc::default() }
+        Self {
+            scope,
+            commands: Commands::default(),
+            half_closed: HalfClosed::default(),
+            open: Arc::default(),
+            attached: Arc::default(),
+        }
     }
 
     /// Counts a request or stream of a client, unless a limit has been reached.

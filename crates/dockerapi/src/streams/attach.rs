@@ -21,7 +21,7 @@ use dockermap::{
     container::{events::has_process, notes::Notes},
     output::LogFormat,
 };
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 use tokio::{io::AsyncWriteExt as _, sync::watch};
 use wire::{Upgraded, client::Client, framing::frames::write_frame};
 
@@ -56,11 +56,18 @@ pub async fn attach(call: Call) -> Reply {
         move |input: Input| Relay { format, input: takes_input.then_some(input), at_end, keys, size: watch::channel(None).1 };
     let stream = if has_process(&view) { Some(open(&client, &view, wants_log).await?) } else { None };
     let awaiting = view.id.map(|id| call.sessions.await_start(&call.caller.identity, id));
+    let sessions = Arc::clone(&call.sessions);
     connection::connect(call, |input| {
         reply::streamed(content_type, |output| async move {
             let _awaiting = awaiting;
-            let ended = match stream {
-                Some(stream) => relay(input).run(stream, &output).await.map(drop),
+            let ended = match stream.zip(view.id) {
+                Some((stream, id)) => {
+                    let (input, replaced) = sessions.half_closed.watch(id, input);
+                    tokio::select! {
+                        ended = relay(input).run(stream, &output) => ended.map(drop),
+                        error = replaced => Err(error),
+                    }
+                }
                 None => attend_next_run(&client, &view, relay(input), &output).await,
             };
             let Err(error) = ended else { return Ok(()) };

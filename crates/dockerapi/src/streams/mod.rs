@@ -3,13 +3,15 @@
 mod attach;
 mod connection;
 mod exec;
+pub mod half_closed;
 mod relay;
 
 use crate::route::{Route, route};
 use dockermap::container::exec::FIELDS;
 
 pub const ROUTES: &[Route] = &[
-    route!("POST /containers/{id}/attach", attach::attach),
+    route!("POST /containers/{id}/attach", attach::attach)
+        .note("of the clients that attach to a running container and close their input, the newest 12 stay"),
     route!("GET /containers/{id}/attach/ws", attach::attach),
     route!("POST /containers/{id}/resize", attach::resize),
     route!("POST /containers/{id}/exec", exec::create).body(FIELDS),

@@ -3,7 +3,11 @@
 use super::{fails, ok, shell, shell_on};
 use crate::SIZE;
 use lab::{Lab, eventually};
-use std::time::Duration;
+use std::{
+    io::{BufRead as _, BufReader, Write as _},
+    os::unix::net::UnixStream,
+    time::Duration,
+};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -79,4 +83,30 @@ fn the_containers_of_roost_compose_carry_composes_labels_and_can_be_restarted() 
     let started = ok(&lab, "docker inspect -f '{{.State.StartedAt}}' shop-web-1");
     ok(&lab, "docker stop -t 0 shop-web-1 && docker container prune -f && docker start shop-web-1");
     assert_ne!(ok(&lab, "docker inspect -f '{{.State.StartedAt}}' shop-web-1"), started);
+}
+
+#[test]
+fn killed_clients_do_not_use_up_the_attachments_of_a_quiet_container() {
+    let lab = Lab::with_tiny(1);
+    let run = shell(&lab, "exec docker run --name quiet tiny sh -c 'echo ready; exec sleep 600'").start();
+    eventually(TIMEOUT, "the container runs", || run.stdout().contains("ready"));
+    let print_until = |word: &str, clients: &[&lab::Background]| {
+        eventually(TIMEOUT, word, || {
+            ok(&lab, &format!("docker exec quiet sh -c 'echo {word} >/proc/1/fd/1'"));
+            clients.iter().all(|client| client.stdout().contains(word))
+        });
+    };
+    let oldest = shell(&lab, "exec docker attach --no-stdin quiet").start();
+    print_until("first", &[&oldest]);
+
+    for _ in 0..20 {
+        let mut socket = UnixStream::connect(lab.socket("s1").with_file_name("docker.sock")).unwrap();
+        let headers = "Host: docker\r\nConnection: Upgrade\r\nUpgrade: tcp";
+        write!(socket, "POST /containers/quiet/attach?stream=1&stdout=1 HTTP/1.1\r\n{headers}\r\n\r\n").unwrap();
+        // Unread bytes would reset the connection, which the server notices.
+        let head: Vec<_> = BufReader::new(socket).lines().map(Result::unwrap).take_while(|line| !line.is_empty()).collect();
+        assert!(head[0].contains("101"), "{head:?}");
+    }
+    eventually(TIMEOUT, "the oldest client learns why it ends", || oldest.stderr().contains("newer clients without input"));
+    print_until("second", &[&run, &shell(&lab, "exec docker attach --no-stdin quiet").start()]);
 }
