@@ -55,6 +55,9 @@ impl Vm {
     pub fn run(&self, words: &[impl AsRef<OsStr>]) -> Output {
         let folder = tempfile::tempdir().unwrap_or_else(|error| panic!("a temporary directory: {error}"));
         let mut list = format!("{IN_VM_ENV}=1\0").into_bytes();
+        if let Ok(binary) = std::env::var("ROOST_BIN") {
+            list.extend_from_slice(format!("ROOST_BIN={binary}\0").as_bytes());
+        }
         for word in words {
             list.extend_from_slice(word.as_ref().as_bytes());
             list.push(0);
