@@ -210,7 +210,9 @@ pub fn inspect(ctx: &AgentContext, name: &str) -> Result<VolumeInspection> {
     let (held, problem) =
         known.map(|known| (known.held_epoch(), known.failure.clone().or(known.warning.clone()))).unwrap_or_default();
     drop(state);
-    let missing = disk.driver.attach(&disk.location).err().or_else(|| held.and(disk.live().err()));
+    // A former copy may have been removed while this waited to mount it.
+    let is_removed = || held.is_none() && !disk.location.store_dir().exists() && disk.location.storage.driver == Driver::Btrfs;
+    let missing = disk.driver.attach(&disk.location).err().filter(|_| !is_removed()).or_else(|| held.and(disk.live().err()));
     let room = nix::sys::statvfs::statvfs(&disk.location.live()).ok();
     Ok(VolumeInspection {
         path: disk.location.path().display().to_string(),

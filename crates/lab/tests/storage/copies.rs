@@ -76,8 +76,15 @@ impl Fixture {
         eventually(TIMEOUT, "the writer is writing", || self.runs().last().unwrap().last > since);
         let holder = self.holder();
         let line = format!("volume set data --copy-on {}", if holder == "s2" { "s3" } else { "s2" });
+        let mut reported = String::new();
         eventually(TIMEOUT, "the volume is copied", || {
-            self.lab.roost(&words(&line)).code == 0 && self.lab.roost(&words("volume copies data")).code == 0
+            let mut outputs = [&line, "volume copies data"].into_iter().map(|line| self.lab.roost(&words(line)));
+            let Some(failed) = outputs.find(|output| output.code != 0) else { return true };
+            if reported != failed.stderr {
+                eprintln!("{failed}");
+                reported = failed.stderr;
+            }
+            false
         });
         holder
     }

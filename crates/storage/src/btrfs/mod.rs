@@ -4,6 +4,8 @@
 
 mod pool;
 mod streams;
+#[cfg(test)]
+mod tests;
 
 use crate::dir::Dir;
 use driver::volume::{Copier, SnapshotStreams, VolumeLocation, Volumes};
@@ -37,7 +39,7 @@ impl Volumes for Btrfs {
     }
 
     fn destroy(&self, site: &VolumeLocation) -> io::Result<()> {
-        pool::unmount(site)?;
+        let _lock = pool::unmount(site)?;
         self.remove_tree(&site.live())?;
         // Sent and received snapshots are read-only, so they cannot be removed file by file.
         self.remove_tree(&site.trees())?;

@@ -86,6 +86,12 @@ pub fn mount(site: &VolumeLocation) -> io::Result<()> {
     Ok(())
 }
 
-pub fn unmount(site: &VolumeLocation) -> io::Result<()> {
-    if is_mounted(site) { Ok(umount2(&site.trees(), MntFlags::MNT_DETACH)?) } else { Ok(()) }
+/// Unmounts a volume's pool file, if it has one. Returns a lock that makes [`mount`] wait.
+pub fn unmount(site: &VolumeLocation) -> io::Result<Option<File>> {
+    let pool = File::open(path(site)).ok();
+    pool.iter().try_for_each(File::lock)?;
+    if is_mounted(site) {
+        umount2(&site.trees(), MntFlags::MNT_DETACH)?;
+    }
+    Ok(pool)
 }
