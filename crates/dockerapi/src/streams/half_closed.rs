@@ -1,11 +1,14 @@
 //! Limits the attached clients that have closed their input. Until the program prints something, such a client cannot be told from
 //! one that was killed, and those would use up the 16 attachments that a container allows.
 
-use super::connection::Input;
 use api::{Error, InstanceId};
 use base::sync::IgnorePoison as _;
+use bytes::Bytes;
 use std::sync::Mutex;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{
+    mpsc::{self, Receiver},
+    oneshot,
+};
 
 const PER_CONTAINER_MAX: usize = 12;
 
@@ -15,7 +18,7 @@ pub struct HalfClosed(Mutex<Vec<(InstanceId, oneshot::Sender<()>)>>);
 
 impl HalfClosed {
     /// Returns the same input, and a future that feeds it. The future ends when the client must make room for newer ones.
-    pub fn watch(&self, instance: InstanceId, mut input: Input) -> (Input, impl Future<Output = Error>) {
+    pub fn watch(&self, instance: InstanceId, mut input: Receiver<Bytes>) -> (Receiver<Bytes>, impl Future<Output = Error>) {
         let (sender, receiver) = mpsc::channel(1);
         let replaced = async move {
             while let Some(bytes) = input.recv().await {
