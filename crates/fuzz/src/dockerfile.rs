@@ -19,7 +19,9 @@ pub fn check(bytes: &[u8]) {
 
 /// Checks that printing and reparsing `file` gives the same instructions, apart from their positions.
 pub fn check_round_trip(file: &Dockerfile) {
-    let printed = file.to_string();
+    let mut printed = file.to_string();
+    // A lone CR is content only if LFs outnumber such CRs, and printing drops comments and empty lines.
+    printed += &"\n".repeat(printed.matches('\r').count());
     if printed.lines().any(|line| continues(line, file.escape)) || has_trailing_whitespace(file) {
         return;
     }
