@@ -37,6 +37,9 @@ CHECK_SKIP := --skip _as_root
 # The releases that the long tests upgrade from.
 RELEASES := befae8b 972971a0
 LONG := $(LOCKED) --workspace --run-ignored $(if $(ALL),all,only) $(if $(AREA),--filterset 'binary(=$(AREA))') -- $(SKIP) $(ONLY)
+# By default the crate getrandom finds its system call with dlsym, which fails in a static binary. It then waits for /dev/random,
+# which can take many minutes on a virtual machine without a source of entropy. dist/build-arm64 has the same flags.
+STATIC := -C target-feature=+crt-static --cfg getrandom_backend="linux_getrandom"
 # Rust's own linker, the default on x86-64, can merge identical functions.
 MERGE := $(if $(and $(findstring x86_64,$(TRIPLE)),$(wildcard $(shell rustc --print target-libdir 2>/dev/null)/../bin/gcc-ld)),-C link-arg=-Wl$(COMMA)--icf=all)
 # The directory with Kubernetes' programs from conda-forge. They are installed unless ROOST_KUBE_TOOLS names one.
@@ -84,7 +87,7 @@ releases: ## Build the earlier releases that long tests upgrade from
 # time.
 build: ## Build the static release binary
 	@.ci/packages packages.txt Building
-	RUSTFLAGS="-C target-feature=+crt-static" cargo rustc --release $(LOCKED) --package roost --bin roost --target $(TRIPLE) -- \
+	RUSTFLAGS='$(STATIC)' cargo rustc --release $(LOCKED) --package roost --bin roost --target $(TRIPLE) -- \
 		-C relocation-model=static $(MERGE)
 	@if ldd $(RELEASE) 2>&1 | grep -F '=>'; then echo "$(RELEASE) needs the libraries above: it should be static" >&2 && exit 1; fi
 	@echo "$(RELEASE): static, $$(du -h $(RELEASE) | cut -f1)"
