@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-/// Blocks of this many bytes are mapped separately, and a heap shrinks when as much is free at its end. Unless they are set, glibc
-/// raises both thresholds whenever a large block is freed, up to 32 and 64 MiB.
+/// The value of malloc's mmap and trim thresholds, in bytes. A larger allocation, or more free space at the end of a heap, goes
+/// back to the kernel at once when it is freed. By default glibc raises these thresholds over time, up to 32 and 64 MiB.
 const THRESHOLD: libc::c_int = 2 << 20;
 const MIN_TRIM_INTERVAL: Duration = Duration::from_secs(5);
 /// A trim locks the heap, so the interval after it is at least this multiple of its duration.

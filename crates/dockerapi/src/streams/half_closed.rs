@@ -17,7 +17,8 @@ const PER_CONTAINER_MAX: usize = 12;
 pub struct HalfClosed(Mutex<Vec<(InstanceId, oneshot::Sender<()>)>>);
 
 impl HalfClosed {
-    /// Returns the same input, and a future that feeds it. The future ends when the client must make room for newer ones.
+    /// Returns a channel, and a future that copies the client's input into it. After the input has closed, the future waits
+    /// until the client must make room for newer ones, and returns the error to show it.
     pub fn watch(&self, instance: InstanceId, mut input: Receiver<Bytes>) -> (Receiver<Bytes>, impl Future<Output = Error>) {
         let (sender, receiver) = mpsc::channel(1);
         let replaced = async move {

@@ -33,7 +33,8 @@ fn lasting_processes(lab: &Lab, workload: &Workload<'_>) -> Vec<(String, Process
     all
 }
 
-/// Fills the audit log's chains of accesses and of attempts. Reading a missing config adds an entry to both.
+/// Fills the audit log to its limits for accesses and for failed requests, so that their growth does not look like a leak.
+/// Reading a missing config counts as both.
 fn fill_audit_log(cluster: &Cluster, server: &str) {
     const CLIENTS: u64 = 20;
     let socket = cluster.socket(server);
