@@ -44,13 +44,17 @@ fn explain_inactive(state: &ClusterState, spec: &JobSpec, now: Timestamp) -> Opt
         return Some(Explanation::new(answer, Vec::new(), Some(format!("roost job start {name}"))));
     }
     let handled = spec.timetable.as_ref().map_or(now, |timetable| timetable.handled);
-    let mut facts = cron::describe(spec.schedule.as_ref()?, handled);
+    let schedule = spec.schedule.as_ref()?;
     let fix = Some(format!("see: roost job runs {name}"));
     if let Some((run, failure)) = failed_run(state, spec) {
         let (message, last_lines) = split_failure(failure);
-        facts.insert(0, format!("{run}: {message}"));
+        // An alert quotes only the last few facts, so a list of times would displace the failure.
+        let next = cron::Times::parse(schedule).ok().and_then(|times| Some(times.format(times.next(handled)?)));
+        let mut facts = vec![format!("{run}: {message}")];
+        facts.extend(next.map(|time| format!("the next run is on {time}")));
         return Some(Explanation { answer: format!("the latest run of {name} failed"), facts, last_lines, fix });
     }
+    let mut facts = cron::describe(schedule, handled);
     let latest = crate::workload::runs::list(state, spec).pop();
     facts.extend(latest.and_then(|run| Some(format!("the run of {}: {}", run.at, split_failure(&run.message?).0))));
     Some(Explanation::new(format!("{name} runs on a schedule, and has no instances of its own"), facts, fix))
