@@ -5,6 +5,7 @@ use crate::{
     DriverError, Result, Runtime,
     runtime::{Adjust, ExecHandle, PodChanged, PodRun, PodState, PodStatus, RuntimeInfo, StartState},
 };
+use base::supervise::Scope;
 use model::{
     InstanceId, Name,
     primitives::quantity::{Span, Timestamp},
@@ -19,6 +20,7 @@ use std::{
     path::PathBuf,
     sync::{Arc, Mutex},
 };
+use tokio::net::unix::pipe;
 
 /// The first fake pid. It is above the kernel's maximum (4,194,304), so it never refers to a real process.
 const FIRST_PID: u32 = 1 << 30;
@@ -313,16 +315,18 @@ fn start_states(pod: &PodRun, started: Timestamp) -> BTreeMap<Name, StartState> 
     pod.containers.iter().map(|container| (container.name.clone(), turn(container.after.iter().find(healthy)))).collect()
 }
 
-/// Returns a handle for a command that has already written `output` and exited. With `input`, a thread first echoes standard
-/// input until it is closed.
+/// Returns a handle for a command that has already written `output` and exited. With `input`, a task first echoes standard
+/// input until it is closed. It is not a thread, because a simulation's clock does not wait for threads.
 fn fake_exec_handle(code: i32, output: &[u8], input: bool) -> std::io::Result<ExecHandle> {
     let (out, mut output_writer) = std::io::pipe()?;
     let (control, mut exit_writer) = UnixStream::pair()?;
     output_writer.write_all(output)?;
     let stdin = if input {
-        let (mut typed, stdin) = std::io::pipe()?;
-        std::thread::spawn(move || {
-            let _ = std::io::copy(&mut typed, &mut output_writer);
+        let (typed, stdin) = std::io::pipe()?;
+        let mut typed = pipe::Receiver::from_owned_fd(typed.into())?;
+        let mut output_writer = pipe::Sender::from_owned_fd(output_writer.into())?;
+        Scope::new().job(async move {
+            let _ = tokio::io::copy(&mut typed, &mut output_writer).await;
             drop(output_writer);
             let _ = exit_writer.write_all(&code.to_be_bytes());
         });
