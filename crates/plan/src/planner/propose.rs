@@ -127,7 +127,9 @@ impl<'a> Drafts<'a> {
     }
 
     fn place(&mut self, view: &ClusterView<'a>, fleet: &mut Fleet<'a>, groups: &mut Groups) {
-        for draft in &mut self.containers {
+        // A container that may run anywhere must not take the port or the capacity that another needs on its only server.
+        let (tied, free): (Vec<_>, Vec<_>) = self.containers.iter_mut().partition(|draft| draft.is_tied(view));
+        for draft in tied.into_iter().chain(free) {
             draft.place(view, fleet);
         }
         for draft in &mut self.jobs {

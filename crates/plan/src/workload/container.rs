@@ -94,6 +94,12 @@ impl<'a> Draft<'a> {
         self.spec.is_some() && !self.remove && !self.awaits_dependency && self.plan.placement.is_none()
     }
 
+    /// Whether the container needs a placement, and a requested server, an address or its volumes decide where.
+    pub fn is_tied(&self, view: &ClusterView<'_>) -> bool {
+        let has_data = |spec: &ContainerSpec| !locality::servers_with_all_volumes(view.state, &spec.template).is_empty();
+        self.needs_placement() && self.spec.is_some_and(|spec| !is_unpinned(spec) || has_data(spec))
+    }
+
     /// Places the container on a server, if one fits.
     pub fn place<'f>(&mut self, view: &ClusterView<'f>, fleet: &mut Fleet<'f>) {
         let Some(spec) = self.spec.filter(|_| self.needs_placement()) else { return };

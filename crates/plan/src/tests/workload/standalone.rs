@@ -44,6 +44,19 @@ fn a_host_port_is_assigned_only_once() {
 }
 
 #[test]
+fn a_container_that_may_run_anywhere_leaves_room_for_one_that_may_not() {
+    for need in ["port=80", "memory=10G"] {
+        for tie in ["server=s1", "ip=10.0.1.77", "volume=data"] {
+            let world = three_servers(&format!(
+                "container old server=s1 volume=data\nsettle\nrm old\nsettle\ncontainer a {need}\ncontainer b {need} {tie}\nsettle"
+            ));
+            let server = |one: &str| world.state.container_plans[one].placement.as_ref().map(|placed| placed.server.as_str());
+            assert_eq!([server("a"), server("b")], [Some("s2"), Some("s1")], "{need} {tie}");
+        }
+    }
+}
+
+#[test]
 fn a_container_is_not_placed_with_one_that_it_avoids() {
     let world = three_servers(
         "container db server=s2\nsettle\ncontainer a avoid=db server=s2\ncontainer b avoid=db\ncontainer c avoid=db,x\nsettle",
