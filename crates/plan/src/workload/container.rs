@@ -94,7 +94,7 @@ impl<'a> Draft<'a> {
         self.spec.is_some() && !self.remove && !self.awaits_dependency && self.plan.placement.is_none()
     }
 
-    /// Whether the container needs a placement, and a requested server, an address or its volumes decide where.
+    /// Whether the container still has to be placed, and is limited to certain servers by its spec or by its existing volumes.
     pub fn is_tied(&self, view: &ClusterView<'_>) -> bool {
         let has_data = |spec: &ContainerSpec| !locality::servers_with_all_volumes(view.state, &spec.template).is_empty();
         self.needs_placement() && self.spec.is_some_and(|spec| !is_unpinned(spec) || has_data(spec))

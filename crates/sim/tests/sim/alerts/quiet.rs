@@ -6,7 +6,7 @@ use std::time::Duration;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Whether a scheduled run is working on s2.
+/// Whether the scheduled job's program is running on s2, the server that these tests reboot.
 fn has_run(lab: &Lab) -> bool {
     lab.pods("s2").iter().any(|pod| pod.containers[0].argv.iter().any(|word| word == "/bin/true"))
 }
