@@ -317,12 +317,13 @@ fn the_boot_command_runs_at_power_on_and_its_output_is_logged() {
     let words = argv(&["sh", "-c", "echo on >>/var/lib/roost/boots; echo hello; exec sleep 300"]);
     sandbox.set_boot("s1", &words).unwrap();
     let boots = || fs::read_to_string(sandbox.server_dir("s1").join("lib/boots")).unwrap_or_default();
+    let has_printed = || run(&sandbox, "s1", &["pgrep", "-x", "sleep"]).status.success();
     sandbox.boot("s1").unwrap();
-    eventually("the boot command runs", || boots() == "on\n");
+    eventually("the boot command runs", || boots() == "on\n" && has_printed());
     sandbox.boot("s1").unwrap();
     sandbox.kill("s1").unwrap();
     sandbox.start("s1").unwrap();
-    eventually("it runs again", || boots() == "on\non\n");
+    eventually("it runs again", || boots() == "on\non\n" && has_printed());
     let console = || fs::read_to_string(sandbox.server_dir("s1").join("console.log")).unwrap();
     assert_eq!(console().matches("hello").count(), 2);
     stdout_of(&sandbox, "s1", &["pkill", "-x", "sleep"]);

@@ -65,7 +65,8 @@ fn type_line(terminal: &mut Terminal, text: &str) {
 /// Checks that Ctrl-C reaches the foreground program in the container instead of the local client.
 #[track_caller]
 fn interrupt(terminal: &mut Terminal) {
-    type_line(terminal, "trap 'echo inter''rupted' INT; echo go''ing; sleep 600");
+    // The process that sleeps prints the word itself. A signal before its start would reach only the shell, which would then wait.
+    type_line(terminal, "trap 'echo inter''rupted' INT; (echo go''ing; exec sleep 600)");
     terminal.wait_for("going");
     terminal.send_keys(CTRL_C);
     terminal.wait_for("interrupted");
@@ -199,7 +200,9 @@ fn run_with_a_terminal(lab: &Lab) {
     assert!(terminal.is_raw());
     terminal.wait_for("27 91");
     interrupt(&mut terminal);
-    type_line(&mut terminal, "true");
+    // Ctrl-D must follow the next prompt, because the shell changes the terminal's mode around each command.
+    type_line(&mut terminal, "echo ali''ve");
+    terminal.wait_for("alive");
     wait_for_prompt(&terminal);
     terminal.send_keys(CTRL_D);
     terminal.wait(0);
