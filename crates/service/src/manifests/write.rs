@@ -27,21 +27,30 @@ const SUFFIX_LETTERS: &[u8] = b"bcdfghjklmnpqrstvwxz2456789";
 const SUFFIX_LEN: usize = 5;
 /// The longest `generateName` that leaves room for the suffix in a DNS label.
 const NAME_PREFIX_MAX: usize = 63 - SUFFIX_LEN;
+/// How many generated names are tried, as in Kubernetes.
+const NAME_ATTEMPTS: usize = 8;
 
 /// Formats a time as Kubernetes does, in whole seconds.
 pub(super) fn rfc3339(time: Timestamp) -> String {
     format!("{time:.19}Z")
 }
 
+/// Returns `prefix` with a random suffix. The result is in use only if the name of every attempt was.
+fn generate_name(prefix: &str, mut is_used: impl FnMut(&str) -> bool) -> String {
+    let letter = |byte: u8| char::from(SUFFIX_LETTERS[usize::from(byte) % SUFFIX_LETTERS.len()]);
+    let suffix = || base::env::random_bytes::<SUFFIX_LEN>().map(letter);
+    let random = || prefix.chars().take(NAME_PREFIX_MAX).chain(suffix()).collect::<String>();
+    std::iter::repeat_with(random).take(NAME_ATTEMPTS - 1).find(|name| !is_used(name)).unwrap_or_else(random)
+}
+
 /// Returns the name of the object to write, which may be a generated one.
-fn name_of(write: &Write) -> String {
+fn name_of(state: &ClusterState, project: ProjectId, write: &Write) -> String {
     let (Change::Create(body) | Change::Replace(body) | Change::Patch(_, body)) = &write.change;
     let field = |key: &str| body["metadata"][key].as_str().filter(|text| !text.is_empty());
     match (write.name.as_deref().or_else(|| field("name")), field("generateName")) {
-        (None, Some(prefix)) => {
-            let letter = |byte: u8| char::from(SUFFIX_LETTERS[usize::from(byte) % SUFFIX_LETTERS.len()]);
-            prefix.chars().take(NAME_PREFIX_MAX).chain(base::env::random_bytes::<SUFFIX_LEN>().map(letter)).collect()
-        }
+        (None, Some(prefix)) => generate_name(prefix, |name| {
+            ManifestId::new(project, write.resource.kind, name).is_ok_and(|id| id.stored(state).is_some())
+        }),
         (name, _) => name.unwrap_or_default().to_owned(),
     }
 }
@@ -110,16 +119,16 @@ impl Manifests {
         }
         let _blocker = if kind.pod_template().is_some() { Some(self.images.block_pruning().await) } else { None };
         // Webhooks must see the same generated name in each attempt.
-        let write = Write { name: Some(name_of(&write)), ..write };
+        let write = Write { name: Some(name_of(&self.cluster.state(), actor.scope.project(), &write)), ..write };
         let written = self.transact(actor, dry_run, |txn| self.stage_write(txn, actor.scope.project(), &write));
         let (mut outcome, revision) = written.await?;
         set_version(&mut outcome.document, revision);
         Ok(outcome)
     }
 
-    /// Stages a write that the caller has been authorised for.
+    /// Stages a write that has its name, and that the caller has been authorised for.
     pub(super) fn stage_write(&self, txn: &mut Transaction, project: ProjectId, write: &Write) -> Result<Outcome, Failure> {
-        let id = ManifestId::new(project, write.resource.kind, &name_of(write)).map_err(failure)?;
+        let id = ManifestId::new(project, write.resource.kind, write.name.as_deref().unwrap_or_default()).map_err(failure)?;
         if !matches!(write.change, Change::Create(_)) {
             claims::stage_stored(txn, &id).map_err(failure)?;
         }
@@ -176,5 +185,25 @@ impl Manifests {
 fn set_version(document: &mut Value, revision: u64) {
     if revision > 0 {
         set(document, &["metadata", "resourceVersion"], (revision << VERSION_SHIFT).to_string().into());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::generate_name;
+
+    #[test]
+    fn a_generated_name_that_is_in_use_is_replaced() {
+        let mut tried = Vec::new();
+        let name = generate_name("web-", |name| {
+            tried.push(name.to_owned());
+            tried.len() <= 3
+        });
+        assert_eq!(tried[3..], [name]);
+    }
+
+    #[test]
+    fn generating_a_name_ends_if_all_are_in_use() {
+        assert_eq!(generate_name(&"a".repeat(100), |_| true).len(), 63);
     }
 }
