@@ -79,8 +79,8 @@ spec:
 YAML
     await "the definition" kube "$widgets" --output /dev/null
     began=$SECONDS
-    # Both servers ignore the parameter n, which makes curl repeat the request. A generated name can exist already.
-    kube "$widgets?n=[1-$CUSTOM]" --retry 5 --retry-all-errors --header 'Content-Type: application/json' --data \
+    # Both servers ignore the parameter n, which makes curl repeat the request.
+    kube "$widgets?n=[1-$CUSTOM]" --header 'Content-Type: application/json' --data \
         '{"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"generateName": "w-", "labels": {"app": "bench"}},
           "spec": {"colour": "green", "host": "shop.example.com", "schedule": "17 2 * * *", "size": "10Gi"}}' >/dev/null
     echo $((SECONDS - began)) >"$RESULTS/$1.custom.creation"
