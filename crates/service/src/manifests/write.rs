@@ -27,7 +27,7 @@ const SUFFIX_LETTERS: &[u8] = b"bcdfghjklmnpqrstvwxz2456789";
 const SUFFIX_LEN: usize = 5;
 /// The longest `generateName` that leaves room for the suffix in a DNS label.
 const NAME_PREFIX_MAX: usize = 63 - SUFFIX_LEN;
-/// How many generated names are tried, as in Kubernetes.
+/// How many random names are tried for an object with `generateName` before its creation fails with a conflict.
 const NAME_ATTEMPTS: usize = 8;
 
 /// Formats a time as Kubernetes does, in whole seconds.
@@ -35,7 +35,7 @@ pub(super) fn rfc3339(time: Timestamp) -> String {
     format!("{time:.19}Z")
 }
 
-/// Returns `prefix` with a random suffix. The result is in use only if the name of every attempt was.
+/// Returns `prefix` with a random suffix. Tries again if that name is taken, and returns the last attempt unchecked.
 fn generate_name(prefix: &str, mut is_used: impl FnMut(&str) -> bool) -> String {
     let letter = |byte: u8| char::from(SUFFIX_LETTERS[usize::from(byte) % SUFFIX_LETTERS.len()]);
     let suffix = || base::env::random_bytes::<SUFFIX_LEN>().map(letter);
@@ -126,7 +126,7 @@ impl Manifests {
         Ok(outcome)
     }
 
-    /// Stages a write that has its name, and that the caller has been authorised for.
+    /// Adds a write to the transaction. The caller must have checked the permissions and set `write.name`.
     pub(super) fn stage_write(&self, txn: &mut Transaction, project: ProjectId, write: &Write) -> Result<Outcome, Failure> {
         let id = ManifestId::new(project, write.resource.kind, write.name.as_deref().unwrap_or_default()).map_err(failure)?;
         if !matches!(write.change, Change::Create(_)) {
