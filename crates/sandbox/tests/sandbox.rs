@@ -336,6 +336,19 @@ fn the_boot_command_runs_at_power_on_and_its_output_is_logged() {
 }
 
 #[test]
+fn a_boot_command_that_is_set_just_after_power_on_does_not_run() {
+    for _ in 0..10 {
+        let bed = TestBed::new();
+        let sandbox = bed.up(1);
+        sandbox.set_boot("s1", &argv(&["echo", "early"])).unwrap();
+        let wait_channel = format!("/proc/{}/wchan", init_of(&bed, 0));
+        eventually("init waits for signals", || fs::read_to_string(&wait_channel).unwrap().contains("sigtimedwait"));
+        eventually("init has no child", || !run(&sandbox, "s1", &["pgrep", "-P", "1"]).status.success());
+        assert_eq!(fs::read_to_string(sandbox.server_dir("s1").join("console.log")).unwrap(), "");
+    }
+}
+
+#[test]
 fn exit_codes_input_and_signals_go_through() {
     let bed = TestBed::new();
     let sandbox = bed.up(1);

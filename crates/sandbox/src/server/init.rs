@@ -111,11 +111,13 @@ fn run_init(dir: &Path, name: &str, hierarchies: &[cgroup::Hierarchy]) -> Result
     let outer = leave_network()?;
     mounts::set_up(dir, hierarchies, &outer)?;
     std::env::set_current_dir("/").map_err(|e| format!("go to /: {e}"))?;
+    // The boot command is read before the report, so that one which the caller sets afterwards waits for the next power-on.
+    let command = home.command();
     daemon::report_ready().map_err(|e| format!("close standard output: {e}"))?;
     if !daemon::wait_for_resume() {
         return Ok(ExitCode::FAILURE);
     }
-    Ok(run_init_loop(&home, &signals))
+    Ok(run_init_loop(&home, &signals, home.boot(command)))
 }
 
 /// Moves to a new network namespace. Returns the machine's network namespace, which the server uses for external downloads such
@@ -126,12 +128,11 @@ fn leave_network() -> Result<OwnedFd, String> {
     Ok(outer.into())
 }
 
-/// Runs the init loop: reaps orphans, and starts the boot command now and on every `SIGUSR1`.
-fn run_init_loop(home: &ServerDir, signals: &SigSet) -> ExitCode {
-    let mut boot = home.boot(None);
+/// Runs the init loop: reaps orphans, and starts the boot command on `SIGUSR1` unless it is running. `boot` is its pid.
+fn run_init_loop(home: &ServerDir, signals: &SigSet, mut boot: Option<i32>) -> ExitCode {
     loop {
         match signals.wait() {
-            Ok(Signal::SIGUSR1) => boot = home.boot(boot),
+            Ok(Signal::SIGUSR1) => boot = boot.or_else(|| home.boot(home.command())),
             Ok(_) => boot = reap(home, boot),
             Err(_) => return ExitCode::FAILURE,
         }
@@ -168,12 +169,9 @@ impl ServerDir {
         let _ = writeln!(&self.console, "[{} sandbox-init] {text}", base::env::now_millis());
     }
 
-    /// Starts the boot command, unless it is already running or none is set. Returns its pid.
-    fn boot(&self, running: Option<i32>) -> Option<i32> {
-        if running.is_some() {
-            return running;
-        }
-        match self.command().and_then(|command| command.map(|c| self.start(c)).transpose()) {
+    /// Starts the boot command that [`Self::command`] has read, if there is one. Returns its pid.
+    fn boot(&self, command: io::Result<Option<Vec<OsString>>>) -> Option<i32> {
+        match command.and_then(|command| command.map(|c| self.start(c)).transpose()) {
             Ok(pid) => pid,
             Err(error) => {
                 self.log(&format!("the boot command did not start: {error}"));
