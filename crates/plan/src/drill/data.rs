@@ -26,9 +26,10 @@ pub(super) fn effects(rehearsal: &Rehearsal<'_>) -> Vec<Effect> {
 fn only_copy(rehearsal: &Rehearsal<'_>, name: &str) -> Effect {
     let reason = format!("its only copy is on {}", rehearsal.server);
     if mounting(rehearsal.before, name).next().is_none() {
-        return Effect::outage(VOLUME, name, format!("{reason}; nothing mounts it")).fix("back it up, or delete it");
+        return Effect::outage(VOLUME, name, format!("{reason}; nothing mounts it"))
+            .fix("make sure that it has a backup, or delete it");
     }
-    Effect::outage(VOLUME, name, reason).fix("give it copies, or back it up")
+    Effect::outage(VOLUME, name, reason).fix("give it copies; with only a backup, it is down until you restore it")
 }
 
 fn recorded_volume(rehearsal: &Rehearsal<'_>, volume: &Volume) -> Option<Effect> {

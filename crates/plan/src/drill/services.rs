@@ -56,7 +56,7 @@ fn database(rehearsal: &Rehearsal<'_>, name: &Name, db: &Db) -> Option<Effect> {
             .fix(format!("after the loss: roost db promote {name}")),
         None if db.replica.is_some() => Effect::outage(kind, name, "its primary is lost, and its replica is not ready"),
         None => Effect::outage(kind, name, format!("it has no replica, and its data is only on {server}"))
-            .fix("give it a replica on another server, or back it up"),
+            .fix("give it a replica on another server; with only a backup, it is down until you restore it"),
     })
 }
 
