@@ -76,6 +76,6 @@ pub use workload::rolling_restart::awaits_restart;
 pub use workload::slots::eligible_servers;
 pub use workload::start_order::{dependants, dependency_cycle, is_stuck, stuck_reasons};
 pub use workload::template::{
-    effective_definition, effective_revision, task_status, template_digest, template_of, with_restored_settings,
+    effective_definition, effective_revision, task_status, template_digest, template_of, trim_history, with_restored_settings,
 };
 pub use workload::withdrawal::{Withdrawal, withdrawals};

@@ -207,7 +207,8 @@ pub struct JobSpec {
     pub template: Arc<PodTemplate>,
     /// The revision number of the template, starting at 1. It goes back when a stack restores an earlier revision.
     pub revision: u32,
-    /// The earlier templates that `rollback` can return to, newest last. There are at most [`JobSpec::HISTORY_MAX`].
+    /// The earlier templates that `rollback` can return to, newest last. There are at most [`JobSpec::HISTORY_MAX`], unless
+    /// more are still in use.
     #[serde(default)]
     pub history: Vec<JobRevision>,
     /// The constraints and strategy for placing instances.

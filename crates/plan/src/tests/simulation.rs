@@ -339,12 +339,11 @@ impl World {
     }
 
     fn upgrade(&mut self, job: &str, template: PodTemplate) {
-        let until = self.now;
+        let (until, plan) = (self.now, self.state.job_plans.get(job).cloned());
         self.change(job, |spec| {
+            let active = crate::effective_revision(spec, plan.as_deref());
             spec.revise(spec.next_revision(), Arc::new(template), false, until);
-            if spec.history.len() > JobSpec::HISTORY_MAX {
-                spec.history.remove(0);
-            }
+            crate::trim_history(spec, plan.as_deref(), active);
         });
     }
 

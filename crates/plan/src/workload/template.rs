@@ -2,11 +2,11 @@
 
 use api::{
     ClusterState,
-    plan::{JobPlan, RolloutState, SlotFailures, TaskStatus},
+    plan::{JobPlan, Rollout, RolloutState, SlotFailures, TaskStatus},
     spec::{JobDefinition, JobSpec, PodTemplate},
 };
 use sha2::{Digest, Sha256};
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 /// Returns the hex-encoded SHA-256 of the template's JSON, which identifies the template by its content.
 pub fn template_digest(template: &PodTemplate) -> String {
@@ -36,6 +36,28 @@ pub fn template_of(spec: &JobSpec, revision: u32) -> Option<&Arc<PodTemplate>> {
         return Some(&spec.template);
     }
     spec.history.iter().rev().find(|past| past.revision == revision).map(|past| &past.template)
+}
+
+/// Shortens the history of a job that has just got a new revision, oldest first. `active` is the revision that was in force before.
+///
+/// Every revision that an instance runs stays, because an agent removes an instance without a template. So does every revision
+/// that the planner may return to.
+pub fn trim_history(spec: &mut JobSpec, plan: Option<&JobPlan>, active: u32) {
+    let mut needed = BTreeSet::from([active]);
+    if let Some(plan) = plan {
+        needed.extend(plan.placements.iter().map(|one| one.revision).chain(plan.kept_revision));
+        needed.extend(plan.hold.as_ref().map(|hold| hold.from));
+        needed.extend(plan.rollout.as_ref().map(last_good_revision));
+    }
+    while spec.history.len() > JobSpec::HISTORY_MAX {
+        let Some(oldest) = spec.history.iter().position(|past| !needed.contains(&past.revision)) else { break };
+        spec.history.remove(oldest);
+    }
+}
+
+/// Returns the revision that the next upgrade returns to if it fails.
+pub(crate) fn last_good_revision(rollout: &Rollout) -> u32 {
+    if rollout.state == RolloutState::Done { rollout.to } else { rollout.from }
 }
 
 /// Returns the templates of all revisions that a job keeps.

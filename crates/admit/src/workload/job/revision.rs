@@ -11,7 +11,7 @@ use api::{
     view::{JobEdit, UpgradeRequest},
 };
 use plan::storage::locality::carry_volumes;
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 
 /// Returns the revision whose template and settings the job has in force.
 pub(super) fn in_force(state: &ClusterState, spec: &JobSpec) -> u32 {
@@ -73,22 +73,14 @@ pub(super) struct NextRevision {
     pub settings: JobSettings,
 }
 
-/// Returns the job with `next` as its newest revision. The revisions that instances are meant to run stay in the history.
+/// Returns the job with `next` as its newest revision.
 pub(super) fn revised(state: &ClusterState, spec: &JobSpec, next: NextRevision, now: Timestamp) -> JobSpec {
     let active = in_force(state, spec);
     let has_failed = active != spec.revision || plan::task_status(state, spec).is_some_and(|status| status.failure.is_some());
-    let held = state.job_plans.get(&spec.name).and_then(|plan| plan.hold.as_ref()).map(|hold| hold.from);
     let mut fresh = spec.clone();
     fresh.revise(next.number, Arc::new(next.template), has_failed, now);
     fresh.set_settings(next.settings);
-    let mut needed: BTreeSet<u32> = held.into_iter().chain([active]).collect();
-    if let Some(plan) = state.job_plans.get(&spec.name).filter(|_| spec.update.has_limits() || fresh.update.has_limits()) {
-        needed.extend(plan.placements.iter().map(|one| one.revision).chain(plan.kept_revision));
-    }
-    while fresh.history.len() > JobSpec::HISTORY_MAX {
-        let Some(oldest) = fresh.history.iter().position(|old| !needed.contains(&old.revision)) else { break };
-        fresh.history.remove(oldest);
-    }
+    plan::trim_history(&mut fresh, state.job_plans.get(&spec.name).map(AsRef::as_ref), active);
     fresh
 }
 

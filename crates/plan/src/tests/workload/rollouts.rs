@@ -100,6 +100,21 @@ fn an_upgrade_that_is_never_healthy_is_rolled_back_at_the_deadline() {
 }
 
 #[test]
+fn more_unfinished_upgrades_than_the_history_holds_are_rolled_back() {
+    // With 16G, the old instance stops first, so no instance runs the revision to return to.
+    for memory in ["1G", "16G"] {
+        let mut world = three_servers(&format!("drain s2\ndrain s3\njob web 1 memory={memory}\nsettle"));
+        for revision in 2..=14 {
+            world.run(&format!("bad web {revision} hangs\nupgrade web memory={memory}\nlook\nlook\ntick 1s\nlook\nlook"));
+        }
+        assert_eq!(revisions(&world, "web").contains(&1), memory == "1G");
+        run_upgrade(&mut world, "web");
+        world.converge();
+        assert_eq!((world.rollout("web"), revisions(&world, "web")), (Some(RolloutState::RolledBack), vec![1]), "{memory}");
+    }
+}
+
+#[test]
 fn a_late_failure_rolls_back_the_slots_that_were_already_upgraded() {
     let mut world = three_servers("job web 4\nsettle\nupgrade web image=flaky");
     while revisions(&world, "web").iter().filter(|revision| **revision == 2).count() < 3 {

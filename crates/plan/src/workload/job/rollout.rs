@@ -41,8 +41,7 @@ impl Draft<'_> {
         let running = || self.placements.iter().filter(|placement| placement.wanted == Wanted::Run);
         let to_replace = running().filter(|placement| placement.revision != to).map(|placement| placement.revision).max();
         let from = match &self.plan.rollout {
-            Some(rollout) if rollout.state == RolloutState::Done => rollout.to,
-            Some(rollout) => rollout.from,
+            Some(rollout) => crate::workload::template::last_good_revision(rollout),
             // A first start is not an upgrade.
             None if to_replace.is_none() && to == 1 => return,
             None => to_replace.unwrap_or(to.saturating_sub(1)),

@@ -139,3 +139,19 @@ fn following_a_job_includes_later_instances() {
         following.wait(TIMEOUT).assert_code(0);
     });
 }
+
+#[test]
+fn many_unfinished_upgrades_keep_the_old_instances_and_their_revision() {
+    with_tiny(1, |lab| {
+        ok(lab, "job add tiny 16 --name web -- /bin/sleep 600");
+        let newest = lab.pods("s1").iter().map(|pod| pod.id).max();
+        for number in 2..=13 {
+            ok(lab, &format!("job upgrade web -e V={number} --parallel 1 --monitor 10m --detach"));
+            advance(Duration::from_secs(30));
+        }
+        assert!(lab.pods("s1").iter().filter(|pod| Some(pod.id) <= newest).count() >= 4);
+        assert_eq!(lab.job("web").spec.history.len(), 10);
+        ok(lab, "job rollback web 1");
+        assert_eq!(lab.job("web").healthy, 16);
+    });
+}
