@@ -10,7 +10,7 @@
 //! | `# text` | A comment. |
 //! | `text` | The output contains the text. |
 //!
-//! In the output, each run of white space counts as one space.
+//! In the output, each run of white space counts as one space. A client's own log lines on standard error are ignored.
 
 use super::client::Cluster;
 use lab::Output;
@@ -40,7 +40,8 @@ impl Step<'_> {
             return Some(format!("exit code {} after {:?}", output.code, output.elapsed));
         }
         let mut printed = words(&output.stdout);
-        let is_allowed = |line: &str| line.trim().is_empty() || self.notices.iter().any(|notice| line.contains(notice));
+        let is_allowed =
+            |line: &str| line.trim().is_empty() || is_client_log(line) || self.notices.iter().any(|notice| line.contains(notice));
         if must_fail {
             printed.extend(words(&output.stderr));
         } else if !output.stderr.lines().all(is_allowed) {
@@ -64,6 +65,16 @@ impl Step<'_> {
             std::thread::sleep(RETRY_INTERVAL);
         }
     }
+}
+
+/// Returns whether a line comes from the log of client-go or Helm. They log their own races, such as a watch that they have just
+/// cancelled, although the command succeeds. A warning that they relay from the server is Roost's output, and is not such a line.
+fn is_client_log(line: &str) -> bool {
+    let first = line.split(' ').next().unwrap_or_default();
+    // klog begins a line with its severity, the month and the day, as in `E0102`.
+    let is_klog = first.len() == 5 && first.strip_prefix(['I', 'W', 'E']).is_some_and(|date| date.parse::<u16>().is_ok());
+    let is_relayed = line.contains(" warnings.go:") || (line.contains("msg=\"Warning: ") && !line.contains(" reflector="));
+    (is_klog || first.starts_with("level=")) && !is_relayed
 }
 
 fn parse(source: &str) -> Vec<Step<'_>> {
@@ -92,4 +103,23 @@ pub fn check(cluster: &Cluster, file: &str) {
         }
     }
     assert!(failed.is_empty(), "{file} failed at the lines {failed:?}\n{}", cluster.lab.roost(&["ls", "--all-projects"]));
+}
+
+#[test]
+fn a_step_ignores_the_log_of_its_client_but_no_message_of_the_server() {
+    let passes = |stderr: &str| {
+        let (command_line, stdout) = (String::new(), String::new());
+        let output = Output { command_line, code: 0, stdout, stderr: stderr.to_owned(), elapsed: Duration::ZERO };
+        parse("$ helm test site")[0].problem(&output).is_none()
+    };
+    let watch = r#""Warning: watch ended with error" reflector="informer.go:1" err="context canceled""#;
+    assert!(passes(&format!("I0102 10:00:00.000001 7 reflector.go:568] {watch}\nlevel=INFO msg={watch}\n")));
+    for message in [
+        "Warning: the field is ignored",
+        r#"I0102 10:00:00.000001 7 warnings.go:110] "Warning: the field is ignored""#,
+        r#"level=INFO msg="Warning: the field is ignored""#,
+        "Error from server (NotFound): pods \"solo\" not found",
+    ] {
+        assert!(!passes(message), "{message}");
+    }
 }
