@@ -1,15 +1,18 @@
-//! Development tasks that are not part of the product. The only one is `cargo xtask tidy`.
+//! Development tasks that are not part of the product.
 
+mod affected;
 mod tidy;
 
 use std::{env, path::PathBuf, process::ExitCode};
 use tidy::Mode;
 
 const USAGE: &str = "usage: cargo xtask tidy [--accept [--grow]]
+       cargo xtask affected [<commit>]
 
   tidy              check imports, sizes, banned text, undeclared files, licences and documents against the repository's rules
   tidy --accept     lower the entries of xtask/ratchet.txt that have shrunk, remove those that have vanished
   tidy --accept --grow   also accept what is new or has grown: only with a reason, in a commit of its own
+  affected          print the arguments for cargo that select what the changes since a commit can affect
 ";
 
 /// The exit code when the check reports findings.
@@ -20,6 +23,9 @@ const EXIT_ERROR: u8 = 2;
 fn main() -> ExitCode {
     let arguments: Vec<String> = env::args().skip(1).collect();
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
+    if let ["affected"] | ["affected", _] = arguments[..] {
+        return print_affected(arguments.get(1).copied());
+    }
     let Some(mode) = parse_mode(&arguments) else {
         eprint!("{USAGE}");
         return ExitCode::from(EXIT_ERROR);
@@ -28,6 +34,19 @@ fn main() -> ExitCode {
         Ok(report) => {
             print!("{report}");
             if report.findings.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(EXIT_FINDINGS) }
+        }
+        Err(failure) => {
+            eprintln!("{failure}");
+            ExitCode::from(EXIT_ERROR)
+        }
+    }
+}
+
+fn print_affected(since: Option<&str>) -> ExitCode {
+    match affected::run(&workspace_root(), since) {
+        Ok(arguments) => {
+            print!("{arguments}");
+            ExitCode::SUCCESS
         }
         Err(failure) => {
             eprintln!("{failure}");
