@@ -30,30 +30,36 @@ TESTS ?= $(shell expr $$(nproc) + 2)
 test-long: TESTS = $(shell expr $$(nproc) + 1)
 # Tests that this machine cannot run. They are reported as skipped.
 SKIP = $(if $(shell command -v dockerd),,--skip docker_pushes_and_pulls) $(if $(wildcard /sys/fs/cgroup/freezer),,--skip frozen::) \
-	$(if $(shell command -v docker),,--skip engine_api)
-# The tests of `make check`. A unit test that needs root has a name that ends in `_as_root`.
-CHECK := --workspace --lib --bins --test sim
-CHECK_SKIP := --skip _as_root
+	$(if $(shell command -v docker),,--skip engine_api) $(if $(HAS_HELM),,--skip helm_manages)
+# The seed of the property tests and the other random tests. It is fixed, so that a commit always gives the same result. `new`
+# chooses one, as the long tests do by default.
+TEST_SEED ?= $(if $(filter test-long,$(MAKECMDGOALS)),new,10)
+ifeq ($(TEST_SEED),new)
+override TEST_SEED := $(shell echo $$SRANDOM)
+endif
+export ROOST_TEST_SEED := $(TEST_SEED)
+export PROPTEST_RNG_SEED := $(TEST_SEED)
 # The releases that the long tests upgrade from.
 RELEASES := befae8b 972971a0
-LONG := $(LOCKED) --workspace --run-ignored $(if $(ALL),all,only) $(if $(AREA),--filterset 'binary(=$(AREA))') -- $(SKIP) $(ONLY)
+LONG = $(LOCKED) --profile long --workspace --run-ignored $(if $(ALL),all,only) $(if $(AREA),--filterset 'binary(=$(AREA))') -- $(SKIP) $(ONLY)
 # By default the crate getrandom finds its system call with dlsym, which fails in a static binary. It then waits for /dev/random,
 # which can take many minutes on a virtual machine without a source of entropy. dist/build-arm64 has the same flags.
 STATIC := -C target-feature=+crt-static --cfg getrandom_backend="linux_getrandom"
 # Rust's own linker, the default on x86-64, can merge identical functions.
 MERGE := $(if $(and $(findstring x86_64,$(TRIPLE)),$(wildcard $(shell rustc --print target-libdir 2>/dev/null)/../bin/gcc-ld)),-C link-arg=-Wl$(COMMA)--icf=all)
-# The directory with Kubernetes' programs from conda-forge. They are installed unless ROOST_KUBE_TOOLS names one.
-KUBE_PREFIX := $(TARGET_DIR)/conformance/kubernetes
-KUBE_TOOLS := $(abspath $(or $(ROOST_KUBE_TOOLS),$(KUBE_PREFIX)/bin))
-# `make test` needs only Helm and kubectl. Without micromamba to install them, the test that uses them is reported as skipped.
-HELM_PREFIX := $(TARGET_DIR)/conformance/helm
-HELM_TOOLS := $(abspath $(or $(ROOST_KUBE_TOOLS),$(HELM_PREFIX)/bin))
+# Kubernetes' programs come from conda-forge, unless ROOST_KUBE_TOOLS names a directory that has them.
 HAS_HELM := $(or $(ROOST_KUBE_TOOLS),$(shell command -v micromamba))
+# Where `make test` writes its report, and `make archive` the built tests.
+REPORT := target/nextest/default/junit.xml
+ARCHIVE ?= $(TARGET_DIR)/tests.tar.zst
+HAS_NEXTEST := $(shell cargo nextest --version 2>/dev/null)
+XTASK := $(TARGET_DIR)/debug/xtask
 # Runs one step of `test` under a heading, and prints how long it took.
 STEP := .ci/step
 
 .DEFAULT_GOAL := help
-.PHONY: help packages browser vm vm-arm64 helm kube-tools releases build build-arm64 lint check test test-long areas sim audit conformance fuzz demo screenshot bench deb dist install uninstall fmt clean
+.PHONY: help packages tools kube-tools releases target-dir build build-arm64 vm-arm64 tidy lint check test archive test-archive test-long areas sim \
+	audit conformance fuzz demo screenshot bench deb dist install uninstall fmt clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-11s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -61,26 +67,25 @@ help: ## List the targets
 packages: ## Install the missing packages from packages.txt
 	@.ci/packages packages.txt
 
-browser: packages ## Install the npm packages that drive Chromium in tests
-	@.ci/browser/install $(TARGET_DIR)/tmp/browser
-
-vm: packages ## Fetch the parts of the virtual machine that some tests run in
-	@.ci/vm $(TARGET_DIR)/vm
-
-# The old binary is removed first, so that the test cannot pass with it after a failed build.
-vm-arm64: vm ## Fetch the emulator and build the debug binary for the long test of arm64
-	@rm -f $(ARM64)/debug/roost
-	@.ci/vm $(TARGET_DIR)/vm/arm64 arm64
-	dist/build-arm64 $(TARGET_DIR)/rust-arm64 $(LOCKED)
-
-helm:
-	@[[ -n "$(ROOST_KUBE_TOOLS)" || -z "$(HAS_HELM)" ]] || .ci/kubernetes/tools $(HELM_PREFIX) helm
+# A test installs what it lacks. Doing that beforehand keeps the downloads out of the tests' time limits.
+tools: packages ## Install the emulator, Helm and the npm packages that tests use, into the user's cache
+	@.ci/cached npm browser >/dev/null
+	@.ci/cached vm >/dev/null
+	@$(if $(HAS_HELM),.ci/kubernetes/tools helm >/dev/null)
 
 kube-tools: ## Install kubectl, Helm, k9s and kube-apiserver for long tests and benchmarks, with micromamba
-	@[[ -n "$(ROOST_KUBE_TOOLS)" ]] || .ci/kubernetes/tools $(KUBE_PREFIX) || echo "the tests that need these programs will fail" >&2
+	@.ci/kubernetes/tools || echo "the tests that need these programs will fail" >&2
 
 releases: ## Build the earlier releases that long tests upgrade from
-	@for commit in $(RELEASES); do .ci/release "$$commit" $(TARGET_DIR)/tmp/releases; done
+	@for commit in $(RELEASES); do .ci/cached release "$$commit"; done
+
+# A new target directory starts with the third-party crates that an earlier checkout has compiled.
+target-dir:
+	@.ci/packages packages.txt Building
+	@if [[ ! -e $(TARGET_DIR)/debug ]]; then \
+		compiled=$$(.ci/cached --existing dependencies); mkdir -p $(TARGET_DIR); rm -rf $(TARGET_DIR)/debug.new; \
+		[[ -z $$compiled ]] || { cp -a --reflink=auto "$$compiled" $(TARGET_DIR)/debug.new && mv -T $(TARGET_DIR)/debug{.new,}; }; \
+	fi
 
 # The binary is statically linked, so it runs on any server of the same architecture, whatever is installed there. It is not
 # position-independent, because every command and every container starts it, and relocation would add over a millisecond each
@@ -93,63 +98,85 @@ build: ## Build the static release binary
 	@echo "$(RELEASE): static, $$(du -h $(RELEASE) | cut -f1)"
 
 build-arm64: ## Cross-compile the static release binary for arm64
-	dist/build-arm64 $(TARGET_DIR)/rust-arm64 --release $(LOCKED)
+	dist/build-arm64 "$$(.ci/cached)/rust-arm64" --release $(LOCKED)
 
-# Clippy acts as the compiler, so linting needs no separate pass. Running `cargo clippy` after a build would check every
-# dependency again. Clippy skips optimisations, so the release build uses plain rustc.
-lint check test sim demo screenshot conformance: export RUSTC_WORKSPACE_WRAPPER = $(CURDIR)/.ci/lint
+# The old binary is removed first, so that the test cannot pass with it after a failed build.
+vm-arm64: packages ## Fetch the emulator and build the debug binary for the long test of arm64
+	@rm -f $(ARM64)/debug/roost
+	@.ci/cached vm arm64 >/dev/null
+	dist/build-arm64 "$$(.ci/cached)/rust-arm64" $(LOCKED)
 
-# The cheapest checks run first. One build produces both the tests and the binary that the black-box tests run, so that nothing is
-# compiled twice with different features.
-lint:
-	@.ci/packages packages.txt Building
+# Linting is part of compiling, because `cargo clippy` would check every crate again. All debug builds name the same wrapper and get
+# the features of the whole workspace, so that they share what they compile.
+tidy lint check test archive sim demo screenshot conformance: export RUSTC_WORKSPACE_WRAPPER = $(CURDIR)/.ci/lint
+demo: export ROOST_LINT = off
+
+tidy: target-dir
 	@$(STEP) "formatting" cargo fmt --all --check
-	@$(STEP) "tidy" cargo xtask tidy
-	@$(STEP) "clippy, binaries and tests" cargo build $(LOCKED) --workspace --all-targets
+	@cargo build --quiet $(LOCKED) --workspace --bin xtask
+	@$(STEP) "tidy" $(XTASK) tidy
 
-# $(call run_tests,<targets>,<tests at once>,<filters>) uses cargo-nextest if it is installed.
+lint: tidy
+	@$(STEP) "clippy, binaries and tests" cargo build $(LOCKED) --workspace --all-targets
+	@BUILD=$(abspath $(TARGET_DIR))/debug .ci/cached dependencies >/dev/null
+
+# A unit test that needs root has a name that ends in `_as_root`. The profile `check` leaves the simulation's sweeps to `make test`.
+check: tidy ## Check what a change can affect, without root: formatting, tidy, clippy, unit tests and the simulation (SINCE names the commit to compare with; ONLY selects tests)
+	@selection=$$($(XTASK) affected $(SINCE)); tests=$$(sed -n 1p <<<"$$selection"); linted=$$(sed -n 2p <<<"$$selection"); \
+	if [[ -z $$tests ]]; then echo "The change affects no crate. make test checks scripts and documents." && exit; fi; \
+	$(STEP) "clippy and tests' programs" cargo test --no-run $(LOCKED) $$tests $$linted; \
+	$(STEP) "tests" $(if $(HAS_NEXTEST),cargo nextest run --profile check --no-tests pass,cargo test) $(LOCKED) $$tests \
+		-- --skip _as_root $(ONLY)
+
+# $(call run_tests,<arguments for nextest>) runs the tests, and then prints their times and failures.
 define run_tests
-	@export ROOST_KUBE_TOOLS=$(HELM_TOOLS); if cargo nextest --version >/dev/null 2>&1; then \
-		$(STEP) "tests" cargo nextest run $(LOCKED) $(1) --test-threads $(2) -- $(3); \
-	else \
-		$(STEP) "tests, one program at a time, for cargo-nextest is not installed" cargo test $(LOCKED) $(1) -- $(3); \
-	fi
+	@rm -f $(REPORT); status=0; \
+	$(STEP) "tests with the seed $(TEST_SEED)" cargo nextest run $(1) --test-threads $(TESTS) -- $(SKIP) || status=$$?; \
+	[[ ! -e $(REPORT) ]] || python3 .ci/test-times.py $(REPORT); exit $$status
 endef
 
-check: lint ## Check a change without root or sandboxes: formatting, tidy, clippy, unit tests and the simulation
-	$(call run_tests,$(CHECK),$(shell expr $$(nproc) + 1),$(CHECK_SKIP))
-
 # Installing the tests' programs mostly waits for the network and the disk, so it runs beside the build.
-test: ## Check everything: what make check does, script linters, kernel tests and black-box tests
-	@.ci/packages packages.txt Building
-	@$(MAKE) packages browser vm helm & status=0; $(MAKE) lint || status=$$?; wait $$!; exit $$status
-	@$(STEP) "script linters" .ci/lint-scripts $(TARGET_DIR)/ruff
-	$(call run_tests,--workspace,$(TESTS),$(SKIP) $(if $(HAS_HELM),,--skip helm_manages))
+test: target-dir ## Check everything: all that make check can, script linters, kernel tests and black-box tests (TEST_SEED=new tries new random cases)
+	@$(MAKE) tools & status=0; $(MAKE) lint || status=$$?; wait $$!; exit $$status
+	@$(STEP) "script linters" .ci/lint-scripts
+ifdef HAS_NEXTEST
+	$(call run_tests,$(LOCKED) --workspace)
+else
+	@$(STEP) "tests, one program at a time, for cargo-nextest is not installed" cargo test $(LOCKED) --workspace -- $(SKIP)
+endif
+
+# These two targets are `make test` for several machines. The checkout must have the same path on each, because tests compile it in.
+archive: packages lint ## Lint and build everything, and write the tests to ARCHIVE
+	@$(STEP) "script linters" .ci/lint-scripts
+	cargo nextest archive $(LOCKED) --workspace --archive-file $(ARCHIVE)
+
+test-archive: tools ## Run the tests in ARCHIVE without building (PART=1/4 selects a quarter)
+	$(call run_tests,--archive-file $(ARCHIVE) --extract-to . --extract-overwrite $(if $(PART),--partition slice:$(PART)))
 
 # The tests run the static release binary, because only that one shows whether Roost depends on the libraries of its host.
-test-long: packages browser vm kube-tools build ## Run the long tests that make test skips (AREA=storage selects a subject, and ONLY=name some tests; ALL=1 adds the long forms of the others)
-	@cargo nextest --version >/dev/null 2>&1 || { echo "make test-long needs cargo-nextest: cargo install --locked cargo-nextest" >&2 && exit 1; }
+test-long: target-dir tools kube-tools build ## Run the long tests that make test skips (AREA=storage selects a subject, and ONLY=name some tests; ALL=1 adds the long forms of the others)
+	@$(if $(HAS_NEXTEST),,echo "make test-long needs cargo-nextest: cargo install --locked cargo-nextest" >&2 && exit 1)
 	@selected=$$(RUSTC_WORKSPACE_WRAPPER=$(CURDIR)/.ci/lint cargo nextest list $(LONG)); \
 		[[ $$selected != *previous_release::* ]] || $(MAKE) releases; \
 		[[ $$selected != *the_package_on_arm64* ]] || $(MAKE) vm-arm64 || echo "the test of arm64 will fail" >&2
-	@RUSTC_WORKSPACE_WRAPPER=$(CURDIR)/.ci/lint ROOST_BIN=$(abspath $(RELEASE)) ROOST_LONG=1 ROOST_KUBE_TOOLS=$(KUBE_TOOLS) \
+	@echo "TEST_SEED=$(TEST_SEED)"
+	@RUSTC_WORKSPACE_WRAPPER=$(CURDIR)/.ci/lint ROOST_BIN=$(abspath $(RELEASE)) ROOST_LONG=1 \
 		$(STEP) "long tests" cargo nextest run --test-threads $(TESTS) $(LONG)
 	@$(if $(strip $(SKIP)),echo "This machine cannot run these tests: $(filter-out --skip,$(SKIP))")
 
 areas: ## List the subjects that have long tests
 	@grep -rlF --include='*.rs' '#[ignore = "long' crates/*/tests | cut -d/ -f4 | sed 's/\.rs$$//' | sort -u
 
-# The build has the same packages and compiler as `make test`, so that it reuses that build.
-sim: ## Replay a simulated run and print its trace (SEED=7), or run many and list those that fail (SEED=0..20000)
-	cargo build $(LOCKED) --workspace --bins --tests
+sim: target-dir ## Replay a simulated run and print its trace (SEED=7), or run many and list those that fail (SEED=0..20000)
+	cargo build $(LOCKED) --workspace --bin roost-sim
 	@$(dir $(DEBUG))roost-sim $(or $(SEED),0..500) $(MANAGERS)
 
 audit: ## Check the dependencies with cargo-deny: licences, sources, duplicates, advisories (AUDIT selects checks; advisories need the internet)
 	@cargo deny --version >/dev/null 2>&1 || { echo "make audit needs cargo-deny: cargo install --locked cargo-deny" >&2 && exit 1; }
 	cargo deny $(LOCKED) check --hide-inclusion-graph $(AUDIT)
 
-conformance: packages ## Check the API against its OpenAPI document, discovery and the Docker API against Traefik, Compose files against docker-compose, and the Kubernetes API against kube-apiserver and an operator (API_EXAMPLES sets the examples per operation; CHARTS is a folder of Helm charts to test)
-	cargo build $(LOCKED) --workspace --bins
+conformance: packages target-dir ## Check the API against its OpenAPI document, discovery and the Docker API against Traefik, Compose files against docker-compose, and the Kubernetes API against kube-apiserver and an operator (API_EXAMPLES sets the examples per operation; CHARTS is a folder of Helm charts to test)
+	cargo build $(LOCKED) --workspace --bin roost
 	@ROOST=$(DEBUG) .ci/api/run $(TARGET_DIR)/conformance
 	@ROOST=$(DEBUG) .ci/traefik/run $(TARGET_DIR)/conformance
 	@ROOST=$(DEBUG) .ci/traefik/docker $(TARGET_DIR)/conformance
@@ -163,13 +190,13 @@ fuzz: packages ## Fuzz every parser (FUZZ_SECONDS per target; FUZZ_JOBS targets 
 	RUSTFLAGS="$(COVERAGE)" cargo build $(LOCKED) --profile fuzz --package fuzz --features libfuzzer --bins --target $(TRIPLE)
 	@.ci/fuzz $(TARGET_DIR)/$(TRIPLE)/fuzz $(TARGET_DIR)/fuzzing
 
-# The demo uses the debug binary, as the tests do. It builds in half the time, and already exists after `make test`.
-demo: packages ## Demonstrate Roost's main use on a sandbox of three servers, then clean up
-	cargo build $(LOCKED) --workspace --bins
+# The demo uses the debug binary, as the tests do. It builds faster, and `make test` reuses its libraries.
+demo: packages target-dir ## Demonstrate Roost's main use on a sandbox of three servers, then clean up
+	cargo build $(LOCKED) --workspace --bin roost
 	@ROOST=$(DEBUG) demo/run.sh
 
-screenshot: browser ## Save screenshots of the web console in target/screenshots, and regenerate docs/console.png
-	cargo build $(LOCKED) --workspace --bins --tests
+screenshot: tools target-dir ## Save screenshots of the web console in target/screenshots, and regenerate docs/console.png
+	cargo build $(LOCKED) --workspace --bin roost
 	ROOST_SCREENSHOTS=$(abspath $(TARGET_DIR))/screenshots cargo test $(LOCKED) --workspace --test cluster -- --ignored --exact console::tour
 	cp $(TARGET_DIR)/screenshots/overview-light.png docs/console.png
 
@@ -187,8 +214,8 @@ bench: packages kube-tools build ## Benchmark the planner, Compose files, user-s
 	@ROOST=$(RELEASE) bench/writers.sh
 	cargo build --release $(LOCKED) --package roost-hollow
 	@ROOST=$(RELEASE) HOLLOW=$(TARGET_DIR)/release/roost-hollow bench/scale.sh
-	@ROOST=$(RELEASE) HOLLOW=$(TARGET_DIR)/release/roost-hollow ROOST_KUBE_TOOLS=$(KUBE_TOOLS) bench/kubeapi.sh
-	@ROOST=$(RELEASE) HOLLOW=$(TARGET_DIR)/release/roost-hollow BROWSER_PACKAGES=$(TARGET_DIR)/tmp/browser bench/console.sh
+	@ROOST=$(RELEASE) HOLLOW=$(TARGET_DIR)/release/roost-hollow ROOST_KUBE_TOOLS=$$(.ci/kubernetes/tools || true) bench/kubeapi.sh
+	@ROOST=$(RELEASE) HOLLOW=$(TARGET_DIR)/release/roost-hollow bench/console.sh
 	@ROOST=$(RELEASE) bench/discovery.sh
 	@ROOST=$(RELEASE) bench/dns.sh
 	@ROOST=$(RELEASE) bench/network.sh

@@ -3,15 +3,14 @@
 # cost of eight tabs while 100 instances change each second, and the manager's idle memory. Times are medians of ROUNDS [5] loads.
 #
 # ROOST and HOLLOW name release builds of roost and roost-hollow. With BASELINE, a build without the console, its idle memory and
-# size are printed too. The npm packages are installed in BROWSER_PACKAGES. Needs root and the packages of packages.txt.
+# size are printed too. Needs root and the packages of packages.txt.
 set -euo pipefail
 bench=$(dirname "$0")
 ROOST=$(realpath "${ROOST:-$bench/../target/x86_64-unknown-linux-gnu/release/roost}")
 HOLLOW=$(realpath "${HOLLOW:-$bench/../target/release/roost-hollow}")
-packages=$(realpath -m "${BROWSER_PACKAGES:-$bench/../target/tmp/browser}")
+packages=$("$bench/../.ci/cached" npm browser)
 export ROOST HOLLOW NODE_PATH=$packages/node_modules TIMEOUT=${TIMEOUT:-90} INSTANCES=${INSTANCES:-10000} ROUNDS=${ROUNDS:-5}
 
-"$bench/../.ci/browser/install" "$packages" >&2
 echo "$("$ROOST" --version), $(nproc) cores, load $(cut -d' ' -f1 /proc/loadavg) before"
 for binary in ${BASELINE:+"$BASELINE"} "$ROOST"; do
     ROOST=$(realpath "$binary") "$bench/scale/hollow.sh" footprint

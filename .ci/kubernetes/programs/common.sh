@@ -1,17 +1,16 @@
 # shellcheck shell=bash
 # The sandbox, the clients and the images of the tests of programs that use the Kubernetes API. A test sources this file, and has a
-# folder for tools and logs as its first argument. ROOST is the binary. ROOST_KUBE_TOOLS is a folder that already has the tools.
+# folder for logs as its first argument. ROOST is the binary. ROOST_KUBE_TOOLS is a folder that already has the tools.
 set -euo pipefail
 shopt -s inherit_errexit
 
 here=$(dirname "$(realpath "${BASH_SOURCE[0]}")")
 binary=$(realpath "${ROOST:?the path of the roost binary}")
-tools=$(realpath -m "${ROOST_KUBE_TOOLS:-$1/kubernetes/bin}")
+tools=$("$here/../tools")
 sandbox=programs$$
 mkdir -p "$1"
 cd "$1" || exit
-[[ -n ${ROOST_KUBE_TOOLS:-} ]] || "$here/../tools" kubernetes
-[[ -d kopf ]] || /usr/bin/python3 -m pip install --quiet --root-user-action ignore --target kopf kopf==1.45.2
+ln -sfn "$("$here/../../cached" pip kopf)/packages" kopf
 work=$(mktemp -d)
 export KUBECONFIG=$work/kube.yaml KUBECACHEDIR=$work/cache no_proxy='*'
 

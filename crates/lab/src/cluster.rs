@@ -1,8 +1,6 @@
 //! A private sandbox cluster for one test, and helpers that run commands against it.
 
-use crate::{
-    Output, Process, RootFs, TestCommand, debian::base_cache, eventually_some, network::netns::Netns, server::processes,
-};
+use crate::{Output, Process, RootFs, TestCommand, eventually_some, image_cache, network::netns::Netns, server::processes};
 use api::{
     path,
     view::{ContainerView, JobView, ServerView},
@@ -69,7 +67,7 @@ impl Lab {
             keep_sandbox: std::env::var_os("ROOST_LAB_KEEP").is_some(),
             resolvers: Mutex::default(),
         };
-        let path = base_cache::path().to_string_lossy().into_owned();
+        let path = format!("{}/bin:{}", image_cache().display(), std::env::var("PATH").unwrap_or_default());
         lab.sandbox(&[&["up", "--servers", &servers.to_string()], more].concat())
             .env("PATH", &path)
             .timeout(SANDBOX_TIMEOUT)

@@ -17,10 +17,11 @@
 //!
 //! Helpers do not return errors, because only tests call them. They panic with the command line and its full output.
 
+mod app_images;
+mod cache;
 mod cluster;
 mod command;
 pub mod command_line;
-mod debian;
 pub mod network;
 pub mod release;
 mod rng;
@@ -31,12 +32,12 @@ mod terminal;
 mod vm;
 mod wait;
 
+pub use cache::{cached, image_cache, unpack_debs};
 pub use cluster::{Lab, OUTSIDE, binary};
 pub use command::{Background, Output, TestCommand};
-pub use debian::{base_cache::cache_dir, unpack::unpack_debs};
 pub use network::clients::{Client, RequestLoop, Requests};
 pub use network::netns::Netns;
-pub use rng::Rng;
+pub use rng::{Rng, seed};
 pub use rootfs::RootFs;
 pub use server::disk::FullDisk;
 pub use server::inventory::Inventory;

@@ -1,10 +1,10 @@
 //! The binaries of earlier releases, which tests upgrade from.
 
-use crate::{Lab, command_line::words, eventually};
+use crate::{Lab, cached, command_line::words, eventually};
 use nix::sys::signal::Signal;
 use std::{fs, path::Path, time::Duration};
 
-/// A release that `.ci/release` builds from its commit.
+/// An earlier release, which is built from its commit.
 pub struct Release {
     commit: &'static str,
     /// The format of its stored data.
@@ -15,12 +15,9 @@ pub const FIRST: Release = Release { commit: "befae8b", format: 1 };
 pub const PREVIOUS: Release = Release { commit: "972971a0", format: 4 };
 
 impl Release {
+    /// Returns the path of the release's binary. `make test-long` builds it beforehand, because that takes longer than a test may.
     pub fn binary(&self) -> String {
-        // The test's own program is in `target/debug/deps`.
-        let test = std::env::current_exe().unwrap_or_else(|error| panic!("cannot find the test program: {error}"));
-        let file = format!("{}/tmp/releases/{}/roost", test.ancestors().nth(3).unwrap_or(&test).display(), self.commit);
-        assert!(Path::new(&file).exists(), "{file} is missing: run `make releases`");
-        file
+        cached("release", &[self.commit]).join("roost").display().to_string()
     }
 }
 

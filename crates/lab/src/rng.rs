@@ -1,5 +1,13 @@
 //! A seeded random number generator for reproducible tests.
 
+/// Returns the seed of a random test, and prints it. It is `ROOST_TEST_SEED`, which the Makefile sets, or else a new one.
+pub fn seed() -> u64 {
+    let parse = |text: String| text.parse().unwrap_or_else(|_| panic!("ROOST_TEST_SEED is not a number: {text}"));
+    let seed = std::env::var("ROOST_TEST_SEED").map_or_else(|_| base::env::seed(), parse);
+    eprintln!("ROOST_TEST_SEED={seed}");
+    seed
+}
+
 /// A splitmix64 generator (Steele et al., 2014). The field is the seed, which is its only state.
 #[derive(Clone, Debug)]
 pub struct Rng(pub u64);

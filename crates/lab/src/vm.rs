@@ -3,7 +3,7 @@
 //! The guest sees the host's files read-only under an in-memory overlay, so it can run the same test executable. It uses software
 //! emulation, which is about twenty times slower but works on every host. `.ci/vm` fetches the emulator and the kernel.
 
-use crate::{Output, TestCommand};
+use crate::{Output, TestCommand, cached};
 use std::{
     ffi::OsStr,
     os::unix::ffi::OsStrExt,
@@ -40,13 +40,10 @@ pub struct Vm {
 }
 
 impl Vm {
-    /// Configures a machine with two CPUs and 3 GiB of memory. Panics if `.ci/vm` has not fetched its files.
+    /// Configures a machine with two CPUs and 3 GiB of memory.
     #[track_caller]
     pub fn new() -> Self {
-        let parts = std::env::var_os("ROOST_VM").map(PathBuf::from).or_else(default_vm_dir);
-        let parts = parts.unwrap_or_else(|| panic!("no directory for the virtual machine: set ROOST_VM"));
-        assert!(parts.join("ready").exists(), "{} is not ready: run .ci/vm {0}", parts.display());
-        Self { parts, memory: "3072", limit: TIMEOUT }
+        Self { parts: cached("vm", &[]), memory: "3072", limit: TIMEOUT }
     }
 
     /// Boots the machine, runs a program to completion, and returns the console output and exit code. The code is 255 if the
@@ -80,9 +77,9 @@ impl Vm {
         Self::unpacked_qemu(&self.parts.join("root"), "qemu-system-x86_64")
     }
 
-    /// Like [`Self::qemu`], for an arm64 machine. `make vm-arm64` fetches the emulator.
-    pub fn qemu_arm64(&self) -> Command {
-        let mut command = Self::unpacked_qemu(&self.parts.join("arm64/root"), "qemu-system-aarch64");
+    /// Like [`Self::qemu`], for an arm64 machine.
+    pub fn qemu_arm64() -> Command {
+        let mut command = Self::unpacked_qemu(&cached("vm", &["arm64"]).join("root"), "qemu-system-aarch64");
         // This processor has no pointer authentication, which is slow to emulate.
         command.args(["-machine", "virt", "-cpu", "cortex-a72"]);
         command
@@ -125,10 +122,4 @@ impl Default for Vm {
     fn default() -> Self {
         Self::new()
     }
-}
-
-/// Returns `target/vm`, given that the test executable is in `target/debug/deps`.
-fn default_vm_dir() -> Option<PathBuf> {
-    let test = std::env::current_exe().ok()?;
-    test.ancestors().nth(3).map(|target| target.join("vm"))
 }

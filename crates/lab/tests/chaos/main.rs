@@ -2,7 +2,7 @@
 //! these properties: every acknowledged change took effect, no replica of a job runs twice, nothing is leaked, and Roost's own
 //! processes have not grown in memory or file descriptors.
 //!
-//! `ROOST_CHAOS_SECONDS` sets the duration and `ROOST_CHAOS_SEED` the seed. The same seed gives the same changes and faults, but
+//! `ROOST_CHAOS_SECONDS` sets the duration and `ROOST_TEST_SEED` the seed. The same seed gives the same changes and faults, but
 //! not the same timing.
 
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
@@ -25,7 +25,6 @@ use std::{
 const SERVERS: u16 = 3;
 /// The default duration of fault injection.
 const DEFAULT_SECONDS: u64 = 18;
-const DEFAULT_SEED: u64 = 10;
 /// The size of each server's disk, in megabytes and inodes. It is large enough for the test and small enough to fill quickly.
 const DISK: (u32, u32) = (256, 12_000);
 /// The maximum duration of one round of fault injection. The cluster's state is checked after each round.
@@ -44,9 +43,8 @@ pub fn log(line: &str) {
 
 #[test]
 fn after_any_faults_everything_is_as_acknowledged_and_nothing_is_left() {
-    let (seconds, seed) =
-        (env_number("ROOST_CHAOS_SECONDS").unwrap_or(DEFAULT_SECONDS), env_number("ROOST_CHAOS_SEED").unwrap_or(DEFAULT_SEED));
-    log(&format!("ROOST_CHAOS_SEED={seed} ROOST_CHAOS_SECONDS={seconds}"));
+    let (seconds, seed) = (env_number("ROOST_CHAOS_SECONDS").unwrap_or(DEFAULT_SECONDS), lab::seed());
+    log(&format!("ROOST_CHAOS_SECONDS={seconds}"));
     let lab = Lab::with_tiny(SERVERS);
     lab.use_small_disks(DISK.0, DISK.1);
     // Run a container on every server first, so that state created for the first container is not reported as a leak.

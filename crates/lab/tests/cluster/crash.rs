@@ -1,7 +1,7 @@
 //! Kills the manager at random moments while jobs are created, scaled and deleted, and checks that every acknowledged change
 //! survives.
 //!
-//! `ROOST_CRASH_ROUNDS` sets the number of kills and `ROOST_CRASH_SEED` the random seed.
+//! `ROOST_CRASH_ROUNDS` sets the number of kills and `ROOST_TEST_SEED` the random seed.
 
 use api::view::ContainerView;
 use lab::{Lab, Rng, eventually, eventually_some};
@@ -107,9 +107,8 @@ fn count_programs(lab: &Lab) -> usize {
 
 #[test]
 fn acknowledged_changes_survive_manager_crashes() {
-    let (rounds, seed) =
-        (env_number("ROOST_CRASH_ROUNDS").unwrap_or(ROUNDS), env_number("ROOST_CRASH_SEED").unwrap_or_else(base::env::seed));
-    eprintln!("ROOST_CRASH_SEED={seed} ROOST_CRASH_ROUNDS={rounds}");
+    let (rounds, seed) = (env_number("ROOST_CRASH_ROUNDS").unwrap_or(ROUNDS), lab::seed());
+    eprintln!("ROOST_CRASH_ROUNDS={rounds}");
     let lab = Lab::with_tiny(3);
     // Run a container on every server first, so that state created for the first container is not reported as a leak.
     lab.ok(&["addjob", "tiny", "3", "--name", "first", "-r", "1", "--stop-timeout", "200ms", "--", "/bin/sleep", "600"]);

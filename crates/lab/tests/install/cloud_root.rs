@@ -9,7 +9,7 @@ use lab::{RootFs, TestCommand, eventually};
 use std::{
     fs,
     io::{BufRead as _, BufReader},
-    path::{Path, PathBuf},
+    path::PathBuf,
     process::{Child, Command, Stdio},
 };
 
@@ -28,8 +28,7 @@ struct Machine {
 
 impl Machine {
     fn start() -> Self {
-        let cache = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("lab-images").join("debian-13");
-        host_command(&[&format!("{SCRIPTS}/make-root.sh"), cache.to_str().unwrap()]).run().assert_code(0);
+        let cache = lab::cached("cloud-root", &[]);
         let (dir, sandbox) = (tempfile::tempdir().unwrap(), format!("rented{}", std::process::id()));
         let mut command = Command::new("unshare");
         command.args(["--mount", "--pid", "--fork", &format!("{SCRIPTS}/machine.sh")]);

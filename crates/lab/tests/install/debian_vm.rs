@@ -38,12 +38,11 @@ impl DebianVm {
     }
 
     fn boot_on(architecture: &str, release: &str, add_files: impl FnOnce(&Lab, &Path)) -> Self {
-        let (mut qemu, console, suffix) = match architecture {
-            "arm64" => (Vm::new().qemu_arm64(), "ttyAMA0", "-arm64"),
-            _ => (Vm::new().qemu(), "ttyS0", ""),
+        let (mut qemu, console) = match architecture {
+            "arm64" => (Vm::qemu_arm64(), "ttyAMA0"),
+            _ => (Vm::new().qemu(), "ttyS0"),
         };
-        let parts = format!("{}/debian-{release}{suffix}", env!("CARGO_TARGET_TMPDIR"));
-        host_command(&[&format!("{REPOSITORY}/.ci/vm-debian"), &parts, release, architecture]).run().assert_code(0);
+        let parts = lab::cached("vm-debian", &[release, architecture]).display().to_string();
         let (lab, tap) = (Lab::with_tiny(1), format!("labvm{}", std::process::id()));
         let folder = lab.files().display();
         fs::create_dir_all(lab.files().join("given")).unwrap();

@@ -1,6 +1,6 @@
 //! The fixture for SSH installation: a cluster with only s1, and a machine s2 outside it that has a real sshd, sudo and apt.
 
-use crate::{LONG_TIMEOUT, host_command, words};
+use crate::{LONG_TIMEOUT, words};
 use lab::{Lab, OUTSIDE, TestCommand};
 use std::fs;
 
@@ -71,8 +71,5 @@ impl Fixture {
 
 /// Returns the path of one of Debian's packages. The download is cached.
 pub fn debian_package(name: &str) -> String {
-    let script = "cd \"$0\"; [ -e $1.deb ] || { apt-get -qq download $1; mv $1_*.deb $1.deb; }";
-    let folder = env!("CARGO_TARGET_TMPDIR");
-    host_command(&["flock", folder, "sh", "-ec", script, folder, name]).run().assert_code(0);
-    format!("{folder}/{name}.deb")
+    lab::cached("deb", &[name]).join("package.deb").display().to_string()
 }

@@ -106,7 +106,7 @@ fn add_files(lab: &Lab, disk: &Path) {
     fs::write(disk.join("compose.yaml"), COMPOSE).unwrap();
     lab.import_app_image("postgresql");
     for file in ["app-postgresql.tar", "app-postgresql.name"] {
-        fs::copy(lab::cache_dir().unwrap().join(file), disk.join(file)).unwrap();
+        fs::copy(lab::image_cache().join(file), disk.join(file)).unwrap();
     }
 }
 

@@ -103,8 +103,8 @@ fn start_proxied_mirror(lab: &Lab) -> lab::Background {
         echo 'machine mirror.example.org login reader password mirror-password' > apt/auth.conf.d/mirror.conf
         mount --bind apt /etc/apt; mount --bind mirror.crt /etc/ssl/certs/ca-certificates.crt
         umount /run/outer-network; rm /run/outer-network
-        mount --bind empty "$0/../lab-images/bin""#;
-    on_server(lab, &script.replace("$0", env!("CARGO_TARGET_TMPDIR")));
+        mount --bind empty "$0/bin""#;
+    on_server(lab, &script.replace("$0", lab::image_cache().to_str().unwrap()));
     restart_agent(lab);
     mirror
 }

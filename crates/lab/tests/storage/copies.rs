@@ -167,7 +167,7 @@ fn the_kernel_ends_the_lease_and_an_old_copy_needs_consent() {
 /// thousands more cases.
 #[test]
 fn partitions_never_give_two_writers() {
-    let (fixture, mut rng) = (Fixture::new("--driver dir", 4, 60), lab::Rng(base::env::seed()));
+    let (fixture, mut rng) = (Fixture::new("--driver dir", 4, 60), lab::Rng(lab::seed()));
     for round in rounds(50) {
         let (holder, since) = (fixture.wait_until_copied(), now());
         let cut = if round % 5 == 4 { "s1" } else { &holder };

@@ -44,11 +44,12 @@ fn a_killed_store_keeps_what_it_acknowledged() {
     panic!("too little happened in {MAX_ROUNDS} rounds to mean anything: {acknowledged:?}");
 }
 
-/// Returns a random delay before the child is killed. The first kills hit the creation or opening of the file, and later ones hit
+/// Returns the delay before the child is killed. The first kills hit the creation or opening of the file, and later ones hit
 /// the commits.
 fn kill_delay(round: u64) -> Duration {
-    let seed = u64::from_le_bytes(base::env::random_bytes());
-    Duration::from_micros(if round < 4 { seed % 20_000 } else { 20_000 + seed % 200_000 })
+    // Multiples of a large prime spread the rounds over each range.
+    let offset = round * 123_457;
+    Duration::from_micros(if round < 4 { offset % 20_000 } else { 20_000 + offset % 200_000 })
 }
 
 fn runtime() -> tokio::runtime::Runtime {

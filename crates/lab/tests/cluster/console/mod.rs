@@ -15,10 +15,7 @@ fn run(lab: &Lab, scenario: &str) {
 
 /// Runs a scenario by passing its path to `node`.
 fn run_with(lab: &Lab, scenario: &str, mut node: Command) {
-    let (source, packages) = (Path::new(env!("CARGO_MANIFEST_DIR")), Path::new(env!("CARGO_TARGET_TMPDIR")).join("browser"));
-    let mut install = Command::new(source.join("../../.ci/browser/install"));
-    install.arg(&packages);
-    TestCommand::new(install).run().assert_code(0);
+    let (source, packages) = (Path::new(env!("CARGO_MANIFEST_DIR")), lab::cached("npm", &["browser"]));
     node.arg(source.join(format!("tests/cluster/console/scenarios/{scenario}.mjs")))
         .current_dir(lab.files())
         .env("NODE_PATH", packages.join("node_modules"))

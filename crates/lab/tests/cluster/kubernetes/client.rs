@@ -6,19 +6,32 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
 
 /// The manifests, charts, scripts and transcripts.
 const FILES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/kubernetes/files");
+const INSTALL_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Returns the directory of Debian 12's kubectl 1.20.
 pub fn debian_tools() -> PathBuf {
     unpack_debs("bookworm", &["kubernetes-client"]).join("usr/bin")
 }
 
-/// Returns the directory of conda-forge's kubectl 1.34, Helm, k9s and Python.
+/// Returns the directory of conda-forge's kubectl and Helm.
 pub fn conda_tools() -> PathBuf {
-    let tools = std::env::var_os("ROOST_KUBE_TOOLS").map(PathBuf::from).filter(|tools| tools.join("kubectl").exists());
-    tools.unwrap_or_else(|| panic!("run `.ci/kubernetes/tools FOLDER`, and set ROOST_KUBE_TOOLS to the full path of FOLDER/bin"))
+    install_tools(&["helm"])
+}
+
+/// Like [`conda_tools`], with k9s and the Python client.
+pub fn all_conda_tools() -> PathBuf {
+    install_tools(&[])
+}
+
+fn install_tools(selection: &[&str]) -> PathBuf {
+    let mut command = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../.ci/kubernetes/tools"));
+    command.args(selection);
+    TestCommand::new(command).timeout(INSTALL_TIMEOUT).run().assert_code(0).text().into()
 }
 
 /// A sandbox, and a user whose home and working directory is a copy of [`FILES`].

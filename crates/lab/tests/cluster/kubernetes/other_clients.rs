@@ -1,6 +1,6 @@
 //! Helm, k9s and the Python client.
 
-use super::client::{Cluster, conda_tools};
+use super::client::{Cluster, all_conda_tools, conda_tools};
 use super::transcript::check;
 use lab::command_line::words;
 use lab::{Terminal, Window};
@@ -44,7 +44,7 @@ fn wait_for_row(terminal: &Terminal, texts: &[&str]) {
 #[test]
 #[ignore = "long: needs k9s from conda-forge"]
 fn k9s_shows_pods_logs_and_a_shell() {
-    let cluster = Cluster::up(1, conda_tools());
+    let cluster = Cluster::up(1, all_conda_tools());
     cluster.start_pod();
     let mut k9s = cluster.command(&words("env K9S_CONFIG_DIR=k9s k9s --splashless -n default -c pods")).on_terminal(WINDOW);
     let pod = ["solo", "1/1", "Running"];
@@ -64,5 +64,5 @@ fn k9s_shows_pods_logs_and_a_shell() {
 #[test]
 #[ignore = "long: needs the Python client from conda-forge"]
 fn the_python_client_lists_watches_and_executes() {
-    Cluster::up(1, conda_tools()).ok("python python_client.py");
+    Cluster::up(1, all_conda_tools()).ok("python python_client.py");
 }

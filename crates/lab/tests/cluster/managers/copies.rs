@@ -152,10 +152,7 @@ fn the_leader_stays_and_takes_a_write_when_every_etcd_gets_no_processor() {
 
 /// Returns the etcd of a Debian release.
 fn etcd_of(release: &str) -> PathBuf {
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("lab-images").join(format!("{release}-etcd-server"));
-    let mut unpack = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../.ci/unpack"));
-    assert!(unpack.arg(&folder).args([release, "etcd-server"]).status().unwrap().success());
-    folder.join("root/usr/bin/etcd")
+    lab::unpack_debs(release, &["etcd-server"]).join("usr/bin/etcd")
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Tests that reads, writes and conditional writes through all managers are linearizable under kills, pauses and partitions.
 //!
-//! `ROOST_HISTORY_SECONDS` sets the duration, and `ROOST_HISTORY_SEED` the faults.
+//! `ROOST_HISTORY_SECONDS` sets the duration, and `ROOST_TEST_SEED` the faults.
 
 use super::{
     fixture::{Cluster, MANAGERS, TIMEOUT, others},
@@ -123,8 +123,7 @@ fn inject_fault(cluster: &Cluster, rng: &mut Rng) {
 fn concurrent_clients_of_all_managers_see_one_history() {
     let setting = |name: &str| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
     let seconds = setting("ROOST_HISTORY_SECONDS").unwrap_or(1800);
-    let mut rng = Rng(setting("ROOST_HISTORY_SEED").unwrap_or_else(base::env::seed));
-    eprintln!("ROOST_HISTORY_SEED={}", rng.0);
+    let mut rng = Rng(lab::seed());
     let (cluster, recorder) = (&Cluster::up(3), Arc::new(Recorder::default()));
     let clients: Vec<_> = (0..CLIENTS).map(|number| start_client(cluster, &recorder, number)).collect();
     let began = base::env::instant();

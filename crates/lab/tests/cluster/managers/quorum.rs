@@ -9,7 +9,7 @@ use std::time::Duration;
 fn cut_power(cluster: &Cluster, delay_of_last: Duration) {
     cluster.write("s1", "early", 1);
     MANAGERS.into_iter().for_each(|manager| cluster.sandbox("kill", manager));
-    let mut rng = Rng(base::env::seed());
+    let mut rng = Rng(lab::seed());
     let last = *rng.choose(&MANAGERS);
     let mut first = others(last);
     first.rotate_left(rng.next_below(2) as usize);

@@ -3,8 +3,8 @@
 
 use super::{backup_view, file, run_idle, sh, wait_for_volumes, with_passphrase};
 use crate::{TIMEOUT, ok, tree, volume_dir, words};
-use lab::{Lab, TestCommand, eventually};
-use std::{fs, process::Command};
+use lab::{Lab, eventually};
+use std::fs;
 
 fn with_volume() -> Lab {
     let lab = Lab::with_tiny(1);
@@ -16,13 +16,7 @@ fn with_volume() -> Lab {
 #[test]
 #[ignore = "long: installs an S3 server from PyPI"]
 fn a_bucket_is_a_repository() {
-    let (tools, mut install) = (concat!(env!("CARGO_TARGET_TMPDIR"), "/moto"), Command::new("sh"));
-    install.args([
-        "-ec",
-        "[ -e $0/bin/moto_server ] || { python3 -m venv $0; $0/bin/pip -q install 'moto[s3]' flask flask-cors; }",
-        tools,
-    ]);
-    TestCommand::new(install).timeout(TIMEOUT * 5).run().assert_code(0);
+    let tools = lab::cached("pip", &["moto"]).display().to_string();
     let lab = &with_volume();
     let _server = lab.exec_on("s1", &[&format!("{tools}/bin/moto_server"), "-p", "9000"]).start();
     let anonymous =

@@ -1,5 +1,5 @@
 //! Runs random sequences of commands on containers and jobs whose data directories hold marker files. After each command every
-//! marker must still exist, unless the command warned of its loss. Set `ROOST_DATA_SEED` to repeat a sequence.
+//! marker must still exist, unless the command warned of its loss. Set `ROOST_TEST_SEED` to repeat a sequence.
 
 use super::{IDLE, build, read_marks, write_marks};
 use crate::{ok, script};
@@ -62,8 +62,7 @@ struct Scenario {
 
 #[test]
 fn marked_data_survives_random_commands() {
-    let seed = std::env::var("ROOST_DATA_SEED").map_or_else(|_| base::env::seed(), |text| text.parse().unwrap());
-    eprintln!("ROOST_DATA_SEED={seed}");
+    let seed = lab::seed();
     let mut run = Scenario { lab: Lab::with_tiny(3), rng: Rng(seed), workloads: Vec::new(), serial: 0 };
     build(&run.lab, "declares", "VOLUME /declared");
     run.add(false);

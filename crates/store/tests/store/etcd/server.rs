@@ -30,14 +30,14 @@ fn run(command: &mut Command) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// Returns the etcd of a Debian release. That of another release than the machine's is unpacked into the target directory.
+/// Returns the etcd of a Debian release. That of another release than the machine's is unpacked into the user's cache.
 fn program(release: &str) -> PathBuf {
     if fs::read_to_string("/etc/os-release").unwrap().contains(&format!("VERSION_CODENAME={release}")) {
         return "/usr/bin/etcd".into();
     }
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("lab-images").join(format!("{release}-etcd-server"));
-    run(Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../.ci/unpack")).arg(&folder).args([release, "etcd-server"]));
-    folder.join("root/usr/bin/etcd")
+    let unpacked =
+        run(Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../.ci/cached")).args(["debs", release, "etcd-server"]));
+    Path::new(unpacked.trim()).join("root/usr/bin/etcd")
 }
 
 impl Setup {

@@ -1,6 +1,6 @@
 //! App images that are built from Debian packages once and cached next to the base systems.
 
-use crate::{Lab, OUTSIDE, debian::base_cache::cache_dir};
+use crate::{Lab, OUTSIDE, image_cache};
 use std::{fs, time::Duration};
 
 /// The timeout for building an image from packages.
@@ -14,7 +14,7 @@ impl Lab {
     /// image replaces the cached image.
     #[track_caller]
     pub fn import_app_image(&self, app: &str) {
-        let file = cache_dir().unwrap_or_else(|| self.files().to_owned()).join(format!("app-{app}.tar"));
+        let file = image_cache().join(format!("app-{app}.tar"));
         let _lock = fs::File::create(file.with_extension("lock")).and_then(|lock| lock.lock().map(|()| lock));
         let (named, file) = (file.with_extension("name"), file.display().to_string());
         let kept_name = fs::read_to_string(&named).ok();
