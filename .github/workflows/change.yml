@@ -9,11 +9,18 @@ concurrency:
   group: ${{ github.workflow }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 jobs:
-  make:
+  build:
+    uses: ./.github/workflows/make.yml
+    with:
+      arguments: archive
+      cache: build
+  test:
+    needs: build
     strategy:
       fail-fast: false
       matrix:
-        target: [check, test]
+        part: [1, 2, 3, 4]
     uses: ./.github/workflows/make.yml
     with:
-      arguments: ${{ matrix.target }}
+      arguments: test-archive PART=${{ matrix.part }}/4
+      cache: test-${{ matrix.part }}

@@ -24,11 +24,15 @@ jobs:
     uses: ./.github/workflows/make.yml
     with:
       arguments: test-long AREA=${{ matrix.area }}
+      cache: build
+      read-only-cache: true
   others:
     strategy:
       fail-fast: false
       matrix:
-        target: [conformance, audit, fuzz]
+        target: [test TEST_SEED=new, conformance, audit, fuzz]
     uses: ./.github/workflows/make.yml
     with:
       arguments: ${{ matrix.target }}
+      cache: build
+      read-only-cache: true
