@@ -116,7 +116,6 @@ fn auditors_pipelines_and_service_accounts_see_only_their_marks() {
 }
 
 #[test]
-#[ignore = "long: repeats the calls of every role in a second project"]
 fn each_role_in_the_default_project_sees_only_its_marks() {
     assert_no_leaks("default", &["owner", "deploy", "read", "metrics", "viewer"]);
 }
