@@ -1,9 +1,9 @@
 //! Tests `roost autopilot` as it is used in production: with a Compose file that builds, a CA, and backups on another machine.
 
-use super::Pebble;
+use super::{Pebble, start_dns};
 use crate::{TIMEOUT, cluster, curl, file, ok, words};
 use api::backup::BackupView;
-use lab::{Lab, OUTSIDE};
+use lab::Lab;
 use std::fs;
 
 const COMPOSE_FILE: &str = "
@@ -37,8 +37,7 @@ fn start_sftp(lab: &Lab) -> String {
 #[ignore = "long: builds a project three times, and proves its backups over SFTP"]
 fn a_compose_project_is_built_certified_and_backed_up_over_sftp() {
     let lab = &cluster(2, &["nginx"]);
-    let dns = ["pebble-challtestsrv", "-defaultIPv4=10.200.0.1", "-defaultIPv6=", "-http01=", "-https01=", "-tlsalpn01="];
-    let _dns = lab.exec_on(OUTSIDE, &dns).start();
+    let _dns = start_dns(lab);
     let pebble = Pebble::start_with(lab, 14_000, "pebble -dnsserver 127.0.0.1:8053", serde_json::json!({}));
     fs::create_dir_all(file(lab, "shop/web")).unwrap();
     for (name, text) in [("compose.yaml", COMPOSE_FILE), ("web/Dockerfile", DOCKERFILE), ("web/index.html", "one")] {

@@ -1,7 +1,7 @@
 //! Tests ACME external account binding, renewal information and `Retry-After`. It uses Debian 13's pebble, because Debian 12's
 //! has no renewal information.
 
-use super::Pebble;
+use super::{Pebble, start_dns};
 use crate::{TIMEOUT, balancers::external_address, cluster, curl, file, ok, start_backend, words};
 use api::resource::frontend::https::CertificateView;
 use lab::{Background, Lab, OUTSIDE, TestCommand, eventually, unpack_debs};
@@ -27,8 +27,7 @@ impl Setup {
     fn start() -> Self {
         let program = unpack_debs("trixie", &["pebble"]).join("usr/bin/pebble");
         let lab = cluster(1, &["nginx"]);
-        let dns = "pebble-challtestsrv -defaultIPv4=10.200.0.1 -defaultIPv6= -http01= -https01= -tlsalpn01=";
-        let dns = lab.exec_on(OUTSIDE, &words(dns)).start();
+        let dns = start_dns(&lab);
         let settings = serde_json::json!({"certificateValidityPeriod": 90 * DAY / 1000, "retryAfter": {"order": 2},
             "externalAccountBindingRequired": true, "externalAccountMACKeys": {"first": FIRST_KEY, "second": SECOND_KEY}});
         let pebble = Pebble::start_with(&lab, 14_000, &format!("{} -dnsserver 127.0.0.1:8053", program.display()), settings);

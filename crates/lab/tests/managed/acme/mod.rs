@@ -55,12 +55,28 @@ impl Pebble {
     }
 }
 
+/// Starts the DNS server that pebble asks, on port 8053. It resolves every name to s1.
+fn start_dns(lab: &Lab) -> Background {
+    let line = "pebble-challtestsrv -defaultIPv4=10.200.0.1 -defaultIPv6= -http01= -https01= -tlsalpn01=";
+    lab.exec_on(OUTSIDE, &words(line)).start()
+}
+
+#[test]
+fn a_certificate_is_issued_and_served() {
+    let lab = &cluster(1, &["nginx"]);
+    let _dns = start_dns(lab);
+    let pebble = Pebble::start_with(lab, 14_000, "pebble -dnsserver 127.0.0.1:8053", serde_json::json!({}));
+    start_backend(lab, "run -d --name a tiny");
+    ok(lab, "addws s1");
+    ok(lab, &format!("pubapp nginx1 a.example a.app:80 {}", pebble.flags));
+    pebble.verified_certificate(lab, "s1", "a.example");
+}
+
 #[test]
 #[ignore = "long: builds two images from packages, and waits for renewals"]
 fn certificates_are_issued_shared_and_renewed_without_downtime() {
     let lab = &cluster(3, &["nginx", "haproxy"]);
-    let dns = ["pebble-challtestsrv", "-defaultIPv4=10.200.0.1", "-defaultIPv6=", "-http01=", "-https01=", "-tlsalpn01="];
-    let _dns = lab.exec_on(OUTSIDE, &dns).start();
+    let _dns = start_dns(lab);
     let (by_http, by_dns) = (Pebble::start(lab, 14_000, "127.0.0.1:8053"), Pebble::start(lab, 15_000, "10.200.0.1:53"));
     let point = |host, server| {
         curl(lab, &format!(r#"-d {{"host":"{host}","addresses":["{}"]}} 127.0.0.1:8055/add-a"#, lab.address(server)))
