@@ -1,4 +1,4 @@
-//! Tests the loss of the leader's server during a rollout. Nothing that users have stored may depend on that server.
+//! Tests the loss of the leader's server. Sites must go on serving, and nothing that users have stored may depend on that server.
 
 use super::fixture::{Cluster, MANAGERS, TIMEOUT, others};
 use api::{cluster::access::Link, path, plan::RolloutState, report::Health, view::JobView};
@@ -45,6 +45,11 @@ fn consul(cluster: &Cluster, server: &str, flags: &str, route: &str) -> Value {
     eventually_some(TIMEOUT, route, || serde_json::from_str(&cluster.exec(server, &curl).stdout).ok())
 }
 
+/// Paces a load. The short forms send fewer requests, because the web server starts a process for each.
+fn pause_between_requests() {
+    std::thread::sleep(Duration::from_millis(if is_long() { 10 } else { 40 }));
+}
+
 pub fn start_load(cluster: &Cluster, servers: &[&str]) -> RequestLoop {
     start_load_on(cluster, servers, 8090)
 }
@@ -52,7 +57,7 @@ pub fn start_load(cluster: &Cluster, servers: &[&str]) -> RequestLoop {
 fn start_load_on(cluster: &Cluster, servers: &[&str], port: u16) -> RequestLoop {
     let targets: Vec<SocketAddr> = servers.iter().map(|server| (cluster.lab.address(server), port).into()).collect();
     Requests::start_with(&cluster.lab.netns(OUTSIDE), move |attempt| {
-        std::thread::sleep(Duration::from_millis(10));
+        pause_between_requests();
         let target = targets[attempt as usize % targets.len()];
         Client::get(target).map(Some).map_err(|error| format!("{target}: {error}"))
     })
@@ -65,21 +70,21 @@ type Attempts = mpsc::Receiver<(Instant, io::Result<String>)>;
 fn start_recorded_load(cluster: &Cluster, server: &str) -> (RequestLoop, Attempts) {
     let (target, (sender, attempts)) = ((cluster.lab.address(server), 8090).into(), mpsc::channel());
     let load = Requests::start_with(&cluster.lab.netns(OUTSIDE), move |_| {
-        std::thread::sleep(Duration::from_millis(10));
+        pause_between_requests();
         sender.send((base::env::instant(), Client::get(target))).map(|()| None).map_err(|error| error.to_string())
     });
     (load, attempts)
 }
 
-/// Checks every request until a hundred have succeeded after the window. Within it, a request may reach an instance on the dead
+/// Checks every request until `successes` have succeeded after the window. Within it, a request may reach an instance on the dead
 /// server. No other request may fail.
-fn check_attempts(attempts: &Attempts, window: Range<Instant>) {
+fn check_attempts(attempts: &Attempts, window: &Range<Instant>, successes: u64) {
     let (mut failures, mut successes_afterwards) = (Vec::new(), 0);
-    while successes_afterwards < 100 {
+    while successes_afterwards < successes {
         let (sent, result) = attempts.recv_timeout(TIMEOUT).unwrap();
         let since_kill = sent.saturating_duration_since(window.start);
         match result {
-            Ok(_) => successes_afterwards += usize::from(sent >= window.end),
+            Ok(_) => successes_afterwards += u64::from(sent >= window.end),
             Err(error) => {
                 assert!(window.contains(&sent), "a request failed {since_kill:?} after the kill: {error}");
                 failures.push(since_kill);
@@ -89,15 +94,40 @@ fn check_attempts(attempts: &Attempts, window: Range<Instant>) {
     eprintln!("requests that failed, by their time after the kill: {failures:.1?}");
 }
 
+/// The requests that go through the two surviving servers while the leader's server dies.
+struct Traffic {
+    /// The requests to the site, through each of the two servers.
+    site: [(RequestLoop, Attempts); 2],
+    /// The requests to a single container. Nothing on the way to it is on the leader's server, so it must answer them all.
+    lone: RequestLoop,
+}
+
+impl Traffic {
+    fn start(cluster: &Cluster, living: [&str; 2]) -> Self {
+        cluster.ok("s1", &format!("run -d {}:lone tiny --stop-timeout 0 -p 8091:80 -- /bin/httpd -f -p 80 -h /www", living[0]));
+        cluster.wait_for_page(living[0], 8091);
+        living.iter().for_each(|server| cluster.wait_for_page(server, 8090));
+        let lone = start_load_on(cluster, &living[..1], 8091);
+        Self { site: living.map(|server| start_recorded_load(cluster, server)), lone }
+    }
+
+    /// Stops each load after at least `successes` requests. Only requests to the site may have failed, and only within the window.
+    fn check(self, window: &Range<Instant>, successes: u64) {
+        for (load, attempts) in self.site {
+            check_attempts(&attempts, window, successes);
+            load.stop();
+            let late: Vec<_> = attempts.try_iter().filter_map(|(_, result)| result.err()).collect();
+            assert!(late.is_empty(), "{late:?}");
+        }
+        self.lone.stop().assert_none_lost(successes);
+    }
+}
+
 /// Powers the leader's server off during a rollout under load, and waits for the end of the rollout. Returns that server.
 fn kill_during_rollout(cluster: &Cluster) -> &'static str {
     let dead = cluster.leader(&MANAGERS);
     let living = others(dead);
-    // Nothing on the way to this container is on the leader's server, so it must answer every request.
-    cluster.ok("s1", &format!("run -d {}:lone tiny --stop-timeout 0 -p 8091:80 -- /bin/httpd -f -p 80 -h /www", living[0]));
-    cluster.wait_for_page(living[0], 8091);
-    let lone_load = start_load_on(cluster, &living[..1], 8091);
-    let loads = living.map(|server| start_recorded_load(cluster, server));
+    let traffic = Traffic::start(cluster, living);
     let site = || cluster.get::<JobView>(living[0], "/v1/jobs/site");
     let upgrade = words("job upgrade site --monitor 0 --detach -- /bin/sh -c");
     cluster.lab.ok(&[&upgrade[..], &["sleep 1; exec httpd -f -p 80 -h /www"]].concat());
@@ -114,14 +144,29 @@ fn kill_during_rollout(cluster: &Cluster) -> &'static str {
         healthy.filter(|one| one.server.as_ref().is_some_and(|server| server.as_str() != dead)).count() == 6
             && job.rollout.is_none_or(|rollout| rollout.state == RolloutState::Done)
     });
-    for (load, attempts) in loads {
-        check_attempts(&attempts, killed..avoided);
-        load.stop();
-        let late: Vec<_> = attempts.try_iter().filter_map(|(_, result)| result.err()).collect();
-        assert!(late.is_empty(), "{late:?}");
-    }
-    lone_load.stop().assert_none_lost(100);
+    traffic.check(&(killed..avoided), 100);
     dead
+}
+
+#[test]
+fn a_site_serves_while_the_leaders_server_dies() {
+    let cluster = &Cluster::up(3);
+    cluster.add_site("3 -s spread");
+    let dead = cluster.leader(&MANAGERS);
+    let living = others(dead);
+    assert_eq!(cluster.lab.instances_on("site", dead).len(), 1);
+    let traffic = Traffic::start(cluster, living);
+    // The window starts a moment early, for the requests that are under way.
+    let killed = base::env::instant() - Duration::from_secs(1);
+    cluster.sandbox("kill", dead);
+
+    eventually(TIMEOUT, "a new leader replaces the lost instance", || {
+        let job: JobView = cluster.get(living[0], "/v1/jobs/site");
+        let healthy = job.instances.iter().filter(|one| one.health == Some(Health::Healthy));
+        healthy.filter(|one| one.server.as_ref().is_some_and(|server| server.as_str() != dead)).count() == 3
+    });
+    // The server without the replacement may get its assignment a moment later. Only the long test limits the time since the kill.
+    traffic.check(&(killed..base::env::instant() + Duration::from_secs(2)), 20);
 }
 
 #[test]
