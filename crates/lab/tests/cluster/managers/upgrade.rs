@@ -1,11 +1,14 @@
-//! Upgrades Roost itself on three managers.
+//! Upgrades Roost itself with real binaries.
 
-use super::fixture::{Cluster, MANAGERS, TIMEOUT};
+use super::{
+    fixture::{Cluster, MANAGERS, TIMEOUT},
+    lost_server::start_load,
+};
 use api::cluster::{
     install::{INSTALLER, Installer},
     upgrade::{BinaryFacts, ClusterUpgrade, ClusterUpgradeStatus, DESCRIBE, PATH, ServerProgress},
 };
-use lab::{eventually, eventually_some};
+use lab::{Lab, command_line::words, eventually, eventually_some};
 use std::{fs, io::Write as _, process::Command};
 
 fn is_upgraded(cluster: &Cluster, server: &str, process: &str) -> bool {
@@ -20,6 +23,32 @@ fn wait_for(cluster: &Cluster, done: usize) -> ClusterUpgrade {
     })
 }
 
+/// Writes a copy of the binary under test that has another digest, and returns its path.
+fn write_new_binary(cluster: &Cluster) -> String {
+    let new = cluster.lab.files().join("new").display().to_string();
+    // A release has no symbols either. They are most of a debug build, which the servers would copy and hash several times.
+    assert!(Command::new("strip").args(["-o", &new]).arg(lab::binary()).status().unwrap().success());
+    fs::File::options().append(true).open(&new).unwrap().write_all(b"new").unwrap();
+    new
+}
+
+#[test]
+fn a_manager_and_a_worker_change_their_binary_and_keep_their_containers() {
+    let cluster = Cluster { lab: Lab::with_tiny(2) };
+    cluster.add_site("2 -s spread");
+    cluster.wait_for_page("s2", 8090);
+    let (before, load) = (cluster.instances("s1", "site"), start_load(&cluster, &["s1", "s2"]));
+
+    let upgrade = format!("cluster upgrade {}", write_new_binary(&cluster));
+    cluster.lab.command(&words(&upgrade)).timeout(TIMEOUT * 5).run().assert_code(0);
+    for (server, process) in [("s1", "manager"), ("s1", "agent"), ("s2", "agent")] {
+        assert!(is_upgraded(&cluster, server, process), "the {process} of {server} runs the old binary");
+    }
+    assert_eq!(cluster.instances("s1", "site"), before);
+    load.stop().assert_none_lost(20);
+    cluster.ok("s1", "cluster upgrade --confirm");
+}
+
 #[test]
 #[ignore = "long: needs every processor for more than a minute"]
 fn an_upgrade_survives_a_broken_binary_goes_back_halfway_and_lasts_over_a_reboot() {
@@ -27,12 +56,9 @@ fn an_upgrade_survives_a_broken_binary_goes_back_halfway_and_lasts_over_a_reboot
     cluster.add_site("3");
     let installed = || fs::metadata(lab::binary()).unwrap().modified().unwrap();
     let before = (cluster.instances("s1", "site"), installed());
-    let [broken, new] = ["broken", "new"].map(|name| cluster.lab.files().join(name).display().to_string());
+    let (broken, new) = (cluster.lab.files().join("broken").display().to_string(), write_new_binary(&cluster));
     let facts = serde_json::to_string(&BinaryFacts::own()).unwrap();
     fs::write(&broken, format!("#!/bin/sh\n[ \"$1\" = {DESCRIBE} ] && echo '{facts}'\n")).unwrap();
-    // A release has no symbols either. They are most of a debug build, which the servers would copy and hash several times.
-    assert!(Command::new("strip").args(["-o", &new]).arg(lab::binary()).status().unwrap().success());
-    fs::File::options().append(true).open(&new).unwrap().write_all(b"new").unwrap();
 
     cluster.run("s1", &format!("cluster upgrade {broken} --dry-run")).assert_code(2);
     let out = cluster.run("s1", &format!("cluster upgrade {broken}")).assert_code(1);
