@@ -43,8 +43,7 @@ pages! {
     balancers: "docs/balancers.md", Start::Packaged(2, &["haproxy", "nginx", "keepalived"]);
     #[ignore = "long: makes images from packages"]
     databases: "docs/databases.md", Start::Packaged(2, &["mariadb"]);
-    #[ignore = "long: makes images from packages"]
-    deploying: "docs/deploying.md", Start::Packaged(1, &["nginx", "postgresql"]);
+    deploying: "docs/deploying.md", Start::Python;
     #[ignore = "long: makes images from packages"]
     git: "docs/git.md", Start::Packaged(1, &["nginx"]);
     compose: "docs/compose.md", Start::Cluster(1);
@@ -89,6 +88,12 @@ pages! {
     troubleshooting: "docs/troubleshooting.md", Start::Cluster(2);
     upgrade: "docs/upgrade.md", Start::Cluster(2);
     volumes: "docs/volumes.md", Start::Cluster(2);
+}
+
+#[test]
+#[ignore = "long: deploys the application seven more times, and restores its database"]
+fn deploying_to_the_end() {
+    lab::long_form(deploying);
 }
 
 /// The user's pages outside `docs/` that have no commands to run.

@@ -12,6 +12,9 @@ const ADDRESSES: [(&str, &str); 4] = [
     ("192.168.1.100", "10.200.0.100"),
 ];
 
+/// The base image that Autopilot chooses for a Python application.
+const PYTHON_IMAGE: &str = "python:3.13";
+
 /// The environment that a page assumes before its first command.
 #[derive(Clone, Copy)]
 pub enum Start {
@@ -23,9 +26,11 @@ pub enum Start {
     Cluster(u16),
     /// A cluster with this number of servers, and images of the listed apps built from Debian packages.
     Packaged(u16, &'static [&'static str]),
+    /// One server, with the images that Autopilot needs for a Python application with a site and a PostgreSQL database.
+    Python,
 }
 
-/// Runs a page and its reference page, and panics at the first unexpected exit code.
+/// Runs a page and its reference page, and panics at the first unexpected exit code or output.
 pub fn run_page(path: &str, start: Start) {
     let steps: Vec<_> = with_reference(path).iter().flat_map(|part| page::steps(part)).collect();
     assert!(!steps.is_empty(), "{path} has no commands");
@@ -34,6 +39,7 @@ pub fn run_page(path: &str, start: Start) {
         Start::Machines => Some(start_machines()),
         Start::Cluster(servers) => Some(cluster(servers, &[])),
         Start::Packaged(servers, apps) => Some(cluster(servers, apps)),
+        Start::Python => Some(python_cluster()),
     };
     for step in steps {
         // `Lab` runs `sandbox up` and `sandbox down` itself, so that the sandbox gets a name that no other test uses.
@@ -53,9 +59,13 @@ fn run(lab: &Lab, step: &page::Step) {
         Some(rest) => lab.sandbox(&rest.split_whitespace().take_while(|word| *word != "#").collect::<Vec<_>>()),
         None => shell(lab, "s1", &line),
     };
-    let out = command.timeout(Duration::from_secs(if is_long() { 900 } else { 90 })).run();
+    let command = step.input.as_deref().into_iter().fold(command, TestCommand::stdin);
+    let out = command.timeout(Duration::from_secs(if is_long() { 900 } else { 300 })).run();
     eprintln!("$ {line}   ({:.1?})\n{}{}", out.elapsed, out.stdout, out.stderr);
     assert_eq!(out.code, step.code, "{}: the exit code of {line}", step.location);
+    if let Some(expected) = &step.output {
+        assert_eq!(out.text(), expected, "{}: the output of {line}", step.location);
+    }
     if line.starts_with("roost up ") {
         create_stand_in_images(lab);
     }
@@ -77,6 +87,16 @@ fn cluster(servers: u16, apps: &[&str]) -> Lab {
     install(&lab, "s1");
     create_stand_in_images(&lab);
     apps.iter().for_each(|app| lab.import_app_image(app));
+    lab
+}
+
+/// Starts one server, on which Debian's Python stands in for the image from Docker Hub. Its pip has the tutorial's libraries.
+fn python_cluster() -> Lab {
+    let python = lab::cached("python-image", &[]).join("python.tar");
+    let lab = Lab::up(1);
+    install(&lab, "s1");
+    lab.ok(&["image", "import", python.to_str().unwrap(), "--name", PYTHON_IMAGE]);
+    ["nginx", "postgresql"].iter().for_each(|app| lab.import_app_image(app));
     lab
 }
 
