@@ -24,9 +24,9 @@ DIST := $(RELEASE) $(if $(CROSS),$(ARM64)/release/roost)
 # out of build scripts and macros.
 COVERAGE := -Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 -Cllvm-args=-sanitizer-coverage-inline-8bit-counters \
 	-Cllvm-args=-sanitizer-coverage-pc-table -Cllvm-args=-sanitizer-coverage-trace-compares
-# The number of tests that run at once. Tests with their own cluster spend much of their time waiting, so this is two more than the
+# The number of tests that run at once. Tests with their own cluster spend much of their time waiting, so this is three more than the
 # number of processors. For the long tests, which have time limits, it is only one more.
-TESTS ?= $(shell expr $$(nproc) + 2)
+TESTS ?= $(shell expr $$(nproc) + 3)
 test-long: TESTS = $(shell expr $$(nproc) + 1)
 # Tests that this machine cannot run. They are reported as skipped.
 SKIP = $(if $(shell command -v dockerd),,--skip docker_pushes_and_pulls) $(if $(wildcard /sys/fs/cgroup/freezer),,--skip frozen::) \
@@ -120,12 +120,12 @@ lint: tidy
 	@$(STEP) "clippy, binaries and tests" cargo build $(LOCKED) --workspace --all-targets
 	@BUILD=$(abspath $(TARGET_DIR))/debug .ci/cached dependencies >/dev/null
 
-# A unit test that needs root has a name that ends in `_as_root`. The profile `check` leaves the simulation's sweeps to `make test`.
+# A unit test that needs root has a name that ends in `_as_root`.
 check: tidy ## Check what a change can affect, without root: formatting, tidy, clippy, unit tests and the simulation (SINCE names the commit to compare with; ONLY selects tests)
 	@selection=$$($(XTASK) affected $(SINCE)); tests=$$(sed -n 1p <<<"$$selection"); linted=$$(sed -n 2p <<<"$$selection"); \
 	if [[ -z $$tests ]]; then echo "The change affects no crate. make test checks scripts and documents." && exit; fi; \
 	$(STEP) "clippy and tests' programs" cargo test --no-run $(LOCKED) $$tests $$linted; \
-	$(STEP) "tests" $(if $(HAS_NEXTEST),cargo nextest run --profile check --no-tests pass,cargo test) $(LOCKED) $$tests \
+	$(STEP) "tests" $(if $(HAS_NEXTEST),cargo nextest run --no-tests pass,cargo test) $(LOCKED) $$tests \
 		-- --skip _as_root $(ONLY)
 
 # $(call run_tests,<arguments for nextest>) runs the tests, and then prints their times and failures.

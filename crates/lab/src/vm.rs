@@ -28,7 +28,7 @@ echo \"the virtual machine's program ended with $?\"
 busybox poweroff -f
 ";
 
-/// The timeout for one run of the virtual machine. It is below the 900 s after which nextest kills the cgroups v2 test, because
+/// The timeout for one run of the virtual machine. It is below the 900 s after which nextest kills a test, because
 /// that kill would lose the console output.
 const TIMEOUT: Duration = Duration::from_secs(840);
 
