@@ -40,7 +40,7 @@ endif
 export ROOST_TEST_SEED := $(TEST_SEED)
 export PROPTEST_RNG_SEED := $(TEST_SEED)
 # The releases that the long tests upgrade from.
-RELEASES := befae8b 972971a0
+RELEASES := befae8b 972971a0 c8154d7e
 LONG = $(LOCKED) --profile long --workspace --run-ignored $(if $(ALL),all,only) $(if $(AREA),--filterset 'binary(=$(AREA))') -- $(SKIP) $(ONLY)
 # By default the crate getrandom finds its system call with dlsym, which fails in a static binary. It then waits for /dev/random,
 # which can take many minutes on a virtual machine without a source of entropy. dist/build-arm64 has the same flags.

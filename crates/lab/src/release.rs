@@ -12,7 +12,12 @@ pub struct Release {
 }
 
 pub const FIRST: Release = Release { commit: "befae8b", format: 1 };
-pub const PREVIOUS: Release = Release { commit: "972971a0", format: 4 };
+/// The last release that calls itself 0.1.0. It lacks channels and PersistentVolumes, and stores Compose directories in another way.
+pub const LAST_OF_0_1: Release = Release { commit: "972971a0", format: 4 };
+/// The latest release.
+pub const PREVIOUS: Release = Release { commit: "c8154d7e", format: 4 };
+/// The version that [`PREVIOUS`] reports.
+pub const PREVIOUS_VERSION: &str = "0.2.0";
 
 impl Release {
     /// Returns the path of the release's binary. `make test-long` builds it beforehand, because that takes longer than a test may.

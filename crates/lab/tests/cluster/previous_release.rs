@@ -4,7 +4,7 @@ use lab::{
     Lab,
     command_line::ok,
     eventually,
-    release::{FIRST, PREVIOUS, Release, install},
+    release::{FIRST, PREVIOUS, PREVIOUS_VERSION, Release, install},
 };
 use nix::sys::signal::Signal;
 use std::time::Duration;
@@ -25,16 +25,16 @@ fn scale(lab: &Lab, count: usize) {
 #[test]
 #[ignore = "long: needs a build of the release"]
 fn a_server_of_the_first_release_works_and_is_upgraded_in_place() {
-    upgrade_a_server(&FIRST);
+    upgrade_a_server(&FIRST, "0.1.0");
 }
 
 #[test]
 #[ignore = "long: needs a build of the release"]
 fn a_server_of_the_previous_release_works_and_is_upgraded_in_place() {
-    upgrade_a_server(&PREVIOUS);
+    upgrade_a_server(&PREVIOUS, PREVIOUS_VERSION);
 }
 
-fn upgrade_a_server(release: &Release) {
+fn upgrade_a_server(release: &Release, old_version: &str) {
     let lab = &Lab::up(2);
     let (binary, journal) = (lab.files().join("roost"), lab.server_dir("s2").join("lib/agent/ledger/assignment.journal"));
     install(release.binary(), &binary);
@@ -49,7 +49,7 @@ fn upgrade_a_server(release: &Release) {
     let instance = lab.instances_on("web", "s2").remove(0).name;
     assert_eq!(ok(lab, &format!("exec {instance} -- /bin/cat /srv/index.html")).text(), "up");
     let version = || lab.server_views().remove(1).spec.facts.version;
-    assert_eq!((version().as_str(), journal.exists()), ("0.1.0", release.format > 1));
+    assert_eq!((version().as_str(), journal.exists()), (old_version, release.format > 1));
 
     let pid = lab.container(&instance).pid.unwrap();
     install(lab::binary(), &binary);

@@ -4,7 +4,7 @@ use lab::{
     Lab, RootFs,
     command_line::words,
     eventually,
-    release::{PREVIOUS, install},
+    release::{LAST_OF_0_1, install},
 };
 use nix::sys::signal::Signal;
 use std::{fs, time::Duration};
@@ -59,14 +59,14 @@ fn directories_are_writable_and_large_files_reach_other_servers() {
 
 #[test]
 #[ignore = "long: needs a build of the release"]
-fn a_project_of_the_previous_release_keeps_its_data() {
+fn a_project_of_release_0_1_keeps_its_data() {
     let lab = &Lab::up(1);
     let (binary, image) = (lab.files().join("roost"), lab.files().join("tiny.tar"));
     let run = |line: &str| {
         lab.exec_on("s1", &words(&format!("{} {line}", binary.display()))).timeout(TIMEOUT).run().assert_code(0);
     };
     lab.command_on("s1", &["down", "-y"]).run().assert_code(0);
-    install(PREVIOUS.binary(), &binary);
+    install(LAST_OF_0_1.binary(), &binary);
     run(&format!("up -d --name s1 --advertise {}", lab.address("s1")));
     RootFs::tiny().write(&image);
     run(&format!("image import {} --name tiny", image.display()));

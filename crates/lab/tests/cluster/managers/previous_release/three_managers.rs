@@ -1,4 +1,4 @@
-//! Upgrades three managers of the previous release in both ways of `docs/upgrade.md`, while clients use their workloads.
+//! Upgrades three managers of an earlier release in both ways of `docs/upgrade.md`, while clients use their workloads.
 
 use super::restart_daemon;
 use crate::managers::{
@@ -9,7 +9,7 @@ use lab::{
     Client, Lab, OUTSIDE, Output, RequestLoop, Requests, RootFs, TestCommand,
     command_line::words,
     eventually, eventually_some,
-    release::{PREVIOUS, install},
+    release::{LAST_OF_0_1, PREVIOUS, PREVIOUS_VERSION, Release, install},
 };
 use serde_json::Value;
 use std::{
@@ -150,7 +150,7 @@ fn deploy(cluster: &Cluster, round: &str) {
     ok(cluster, &format!("apply --stack store --pull never -f {}/store.yaml", files.display()));
 }
 
-/// Replaces the sandbox's cluster with one that the previous release creates and fills.
+/// Replaces the sandbox's cluster with one that the binary `old` creates and fills.
 fn create_cluster(cluster: &Cluster) {
     let (lab, files) = (&cluster.lab, cluster.lab.files().display());
     RootFs::tiny().write(&lab.files().join("app.tar"));
@@ -219,7 +219,7 @@ fn upgrade_by_hand(cluster: &Cluster, writer: &Writer) {
         cluster.wait_until_tolerates(server, 1);
         eventually(TIMEOUT, "only the remaining servers report the old version", || {
             let servers = cluster.get::<Vec<api::view::ServerView>>(server, api::path::SERVERS);
-            servers.iter().all(|one| (one.spec.facts.version == "0.1.0") == remaining.contains(&one.spec.name.as_str()))
+            servers.iter().all(|one| (one.spec.facts.version == PREVIOUS_VERSION) == remaining.contains(&one.spec.name.as_str()))
         });
         eprintln!("the upgrade of {server} paused writes for {:.2?}", writer.longest_pause());
     }
@@ -236,9 +236,24 @@ fn wait_for_version(cluster: &Cluster, version: &str) {
 
 #[test]
 #[ignore = "long: needs a build of the release"]
-fn a_rolling_upgrade_loses_nothing_and_goes_back_once_the_release_can_read_all_objects() {
+fn a_rolling_upgrade_loses_nothing_and_goes_back_with_the_objects_that_the_release_can_read() {
+    upgrade_and_go_back(&PREVIOUS, PREVIOUS_VERSION, |_| ());
+}
+
+#[test]
+#[ignore = "long: needs a build of the release"]
+fn a_rolling_upgrade_from_0_1_goes_back_once_that_release_can_read_all_objects() {
+    upgrade_and_go_back(&LAST_OF_0_1, "0.1.0", |cluster| {
+        let refused = command(cluster, "s1", "cluster upgrade --rollback").run();
+        assert!(refused.code != 0 && refused.stderr.contains("cannot read these objects: channel ops"), "{refused}");
+        ok(cluster, "channel delete ops");
+    });
+}
+
+/// Upgrades with `cluster upgrade`, adds the channel `ops`, and rolls back to the release, which reports `version`.
+fn upgrade_and_go_back(release: &Release, version: &str, before_rollback: fn(&Cluster)) {
     let cluster = &Cluster { lab: Lab::up(3) };
-    upgrade_under_load(cluster, |cluster, _| {
+    upgrade_under_load(cluster, release, |cluster, _| {
         ok(cluster, &format!("cluster upgrade {}/new", cluster.lab.files().display()));
         wait_for_version(cluster, env!("CARGO_PKG_VERSION"));
     });
@@ -246,11 +261,9 @@ fn a_rolling_upgrade_loses_nothing_and_goes_back_once_the_release_can_read_all_o
     let before = (processes(cluster), data());
 
     ok(cluster, "channel add ops email smtp+plain://127.0.0.1 --from roost@example.org --to ops@example.org");
-    let refused = command(cluster, "s1", "cluster upgrade --rollback").run();
-    assert!(refused.code != 0 && refused.stderr.contains("cannot read these objects: channel ops"), "{refused}");
-    ok(cluster, "channel delete ops");
+    before_rollback(cluster);
     ok(cluster, "cluster upgrade --rollback");
-    wait_for_version(cluster, "0.1.0");
+    wait_for_version(cluster, version);
     assert_eq!((processes(cluster), data()), before);
     deploy(cluster, "3");
     assert_eq!(data(), before.1);
@@ -259,11 +272,11 @@ fn a_rolling_upgrade_loses_nothing_and_goes_back_once_the_release_can_read_all_o
 #[test]
 #[ignore = "long: needs a build of the release"]
 fn a_site_a_database_a_compose_project_and_a_stateful_set_lose_no_request_and_no_data() {
-    upgrade_under_load(&Cluster { lab: Lab::up(3) }, upgrade_by_hand);
+    upgrade_under_load(&Cluster { lab: Lab::up(3) }, &PREVIOUS, upgrade_by_hand);
 }
 
-fn upgrade_under_load(cluster: &Cluster, upgrade: fn(&Cluster, &Writer)) {
-    install(PREVIOUS.binary(), &cluster.lab.files().join("old"));
+fn upgrade_under_load(cluster: &Cluster, release: &Release, upgrade: fn(&Cluster, &Writer)) {
+    install(release.binary(), &cluster.lab.files().join("old"));
     install(lab::binary(), &cluster.lab.files().join("new"));
     create_cluster(cluster);
     let (before, pages) = (processes(cluster), ENDPOINTS.map(|endpoint| endpoint.read(cluster)));
