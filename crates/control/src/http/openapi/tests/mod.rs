@@ -1,6 +1,7 @@
 //! Tests the OpenAPI description against the specification's rules, the routers and the real responses.
 
 mod access;
+mod adapter_compatibility;
 mod compatibility;
 mod dry_run;
 mod responses;
