@@ -1,4 +1,5 @@
-//! Opens the store, the mirror and the assignment of each format in `compat/`, and checks that no stored object or field is lost.
+//! Opens the store, the mirror and the assignment of each fixture in `compat/`, and checks that no stored object or field is
+//! lost.
 
 use api::{
     cluster::{
@@ -18,7 +19,12 @@ use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 use std::{collections::BTreeSet, fs, path::Path, process::Command, sync::Arc};
 use store::{Store as _, dump::Dump, embedded::Embedded};
-use wire::encryption::SealKey;
+use wire::encryption::{Keys, SealKey};
+
+/// The fixture of the latest release.
+const LATEST: &str = "release-0.2.0";
+/// Each fixture, with the format of its data.
+const FIXTURES: [(&str, u32); 5] = [("format-1", 1), ("format-2", 2), ("format-3", 3), ("format-4", 4), (LATEST, 4)];
 
 /// Reads JSON as a record's type, and writes it again.
 type RoundTrip = fn(&Value) -> serde_json::Result<Value>;
@@ -96,6 +102,39 @@ const REPLICATED_RECORDS: &[(&str, RoundTrip)] = &[
     (store_key::EVENTS, round_trip::<Vec<api::cluster::event::Event>>),
 ];
 
+/// The kinds of record that only the fixtures from release 0.2.0 on have.
+const RECORDS_OF_0_2: &[(&str, RoundTrip)] = &[
+    (store_key::TERMS, round_trip::<Vec<api::cluster::generations::Term>>),
+    (store_key::DISKS, round_trip::<api::cluster::generations::DiskRecord>),
+    (store_key::DATA_CONFLICTS, round_trip::<Vec<api::cluster::generations::DataConflict>>),
+    (store_key::LOST_IDS, round_trip::<api::report::strays::LostIds>),
+    (store_key::UPGRADE, round_trip::<api::cluster::upgrade::ClusterUpgrade>),
+    (store_key::ALERTS, round_trip::<plan::alerts::AlertRecord>),
+    (store_key::ALERT_RULES, round_trip::<Value>),
+    ("webhook/alerts/", round_trip::<Value>),
+    (store_key::IDENTITY_KEY, round_trip::<String>),
+    (store_key::SSO, round_trip::<String>),
+    (store_key::CONSOLE, round_trip::<api::cluster::console::ConsoleSettings>),
+    (store_key::FLEETS, round_trip::<api::resource::fleet::FleetState>),
+    (store_key::RELEASED_MACHINES, round_trip::<api::resource::fleet::ReleasedMachine>),
+    (store_key::STACKS, round_trip::<api::stack::Stack>),
+    (store_key::STACK_REVISIONS, round_trip::<String>),
+    (api::stack::directories::KEY_PREFIX, round_trip::<api::stack::directories::DirectoryList>),
+    (api::stack::names::KEY_PREFIX, round_trip::<api::stack::names::StackNames>),
+];
+
+/// Every kind of record that some fixture has.
+const ALL_RECORDS: [&[(&str, RoundTrip)]; 6] =
+    [RECORDS, RECORDS_OF_FORMAT_2, RECORDS_OF_FORMAT_3, RECORDS_OF_FORMAT_4, REPLICATED_RECORDS, RECORDS_OF_0_2];
+
+/// The keys and prefixes that no fixture has. List a new kind of record here until the next release's fixture has it.
+const IN_NO_FIXTURE: &[&str] = &[
+    // The manager moves such a record into a chain at once.
+    store_key::AUDIT_PENDING,
+    // Nothing writes this key.
+    store_key::AUTHORITY,
+];
+
 /// The kinds of named resources in format 1.
 const RESOURCES: &str = "backup config db endpoint lb network pool rule secret share vip webhook webserver";
 
@@ -119,15 +158,20 @@ fn is_worded_as(reason: &Value, sentence: &str) -> bool {
     api::json::from_value::<PlacementReason>(reason.clone()).is_ok_and(|reason| reason.to_string() == sentence)
 }
 
-fn unpack_fixture(format: u32) -> tempfile::TempDir {
-    unpack(format, &["state/store.redb", "state/agent/ledger"])
-}
-
-fn unpack(format: u32, members: &[&str]) -> tempfile::TempDir {
-    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../compat/format-{format}.tar.zst"));
+fn unpack(fixture: &str, members: &[&str]) -> tempfile::TempDir {
+    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../compat/{fixture}.tar.zst"));
     let folder = tempfile::tempdir().unwrap();
     assert!(Command::new("tar").arg("-xf").arg(archive).args(members).current_dir(&folder).status().unwrap().success());
     folder
+}
+
+async fn read_store(directory: &Path) -> Vec<store::Entry> {
+    Embedded::open(&directory.join("store.redb")).unwrap().read("").await.unwrap().1
+}
+
+fn read_mirror(member: &Path) -> Vec<store::Entry> {
+    let home = fs::read_dir(member.join("member")).unwrap().next().unwrap().unwrap().path();
+    Dump::load(&home.join("mirror")).unwrap().entries
 }
 
 #[tokio::test]
@@ -150,9 +194,54 @@ async fn every_record_of_format_4_is_read_whole() {
     assert_records_are_read_whole(4, &[RECORDS, RECORDS_OF_FORMAT_2, RECORDS_OF_FORMAT_3, RECORDS_OF_FORMAT_4].concat()).await;
 }
 
+/// Returns the keys and prefixes that the module `store_key` declares.
+fn declared_keys() -> Vec<&'static str> {
+    let constants = include_str!("../../model/src/cluster/store_key.rs").lines().filter(|line| line.starts_with("pub const "));
+    constants.map(|line| line.split('"').nth(1).expect(line)).collect()
+}
+
+#[tokio::test]
+async fn the_latest_release_has_every_kind_of_record_and_each_is_read_whole() {
+    let folder = unpack(LATEST, &["state/store.redb", "restored/store.redb", "member/member"]);
+    let stores = [
+        read_store(&folder.path().join("state")).await,
+        read_store(&folder.path().join("restored")).await,
+        read_mirror(&folder.path().join("member")),
+    ];
+    let records = ALL_RECORDS.concat();
+    stores.iter().for_each(|entries| assert_no_field_is_lost(entries, &records));
+
+    let resources = Kind::ALL.iter().map(|kind| format!("{}{}/", store_key::RESOURCES, kind.as_str()));
+    let keys = declared_keys().into_iter().chain(records.iter().map(|(prefix, _)| *prefix)).map(str::to_owned);
+    let is_stored = |prefix: &String| stores.iter().flatten().any(|entry| entry.key.starts_with(prefix));
+    let absent: Vec<_> =
+        keys.chain(resources).filter(|prefix| !is_stored(prefix) && !IN_NO_FIXTURE.contains(&&**prefix)).collect();
+    assert_eq!(absent, Vec::<String>::new(), "list these in IN_NO_FIXTURE, and add them to compat/make-fixture.sh");
+}
+
+#[tokio::test]
+async fn the_encrypted_records_of_the_latest_release_are_read_whole() {
+    let records: [(&str, RoundTrip); 6] = [
+        ("stack-revision/blog/1", round_trip::<Vec<api::stack::StackObject>>),
+        ("stack-revision/blog/1-source", round_trip::<api::stack::StackSource>),
+        ("stack-revision/cart/1", round_trip::<Vec<api::stack::StackObject>>),
+        ("stack-revision/pushed/2", round_trip::<Vec<api::stack::StackObject>>),
+        ("stack-revision/followed/first", round_trip::<Value>),
+        (store_key::SSO, round_trip::<Value>),
+    ];
+    let folder = unpack(LATEST, &["state/store.redb", "state/secrets.key"]);
+    let state = folder.path().join("state");
+    let (entries, keys) = (read_store(&state).await, Keys::load(&state.join("secrets.key")).unwrap());
+    for (key, round_trip) in records {
+        let sealed: String = serde_json::from_slice(&entries.iter().find(|entry| entry.key == key).expect(key).value).unwrap();
+        let stored = serde_json::from_slice(&keys.open(&sealed).expect(key)).unwrap();
+        assert_eq!(lost_fields(&stored, Some(&round_trip(&stored).expect(key)), key), Vec::<String>::new());
+    }
+}
+
 #[tokio::test]
 async fn the_project_and_the_audit_log_of_format_4_keep_their_meaning() {
-    let folder = unpack_fixture(4);
+    let folder = unpack("format-4", &["state/store.redb"]);
     let store = Embedded::open(&folder.path().join("state/store.redb")).unwrap();
     let ((_, entries), mut cached) = (store.read("").await.unwrap(), CachedState::default());
     cached.apply_changes(entries.iter().map(|entry| (entry.key.as_str(), Some((&entry.value[..], 1))))).unwrap();
@@ -173,14 +262,8 @@ async fn the_project_and_the_audit_log_of_format_4_keep_their_meaning() {
 
 #[test]
 fn the_mirror_of_format_4_is_read_whole() {
-    let folder = unpack(4, &["member/member"]);
-    let home = fs::read_dir(folder.path().join("member/member")).unwrap().next().unwrap().unwrap().path();
-    let entries = Dump::load(&home.join("mirror")).unwrap().entries;
-    // The key of the heartbeat starts with that of the leader, so it comes first.
-    assert_no_field_is_lost(
-        &entries,
-        &[REPLICATED_RECORDS, RECORDS, RECORDS_OF_FORMAT_2, RECORDS_OF_FORMAT_3, RECORDS_OF_FORMAT_4].concat(),
-    );
+    let entries = read_mirror(&unpack("format-4", &["member/member"]).path().join("member"));
+    assert_no_field_is_lost(&entries, &ALL_RECORDS.concat());
     let text = |prefix: &str| {
         String::from_utf8_lossy(&entries.iter().find(|entry| entry.key.starts_with(prefix)).expect(prefix).value).into_owned()
     };
@@ -193,7 +276,9 @@ fn assert_no_field_is_lost(entries: &[store::Entry], records: &[(&str, RoundTrip
     let (mut cached, mut missing) = (CachedState::default(), Vec::new());
     for entry in entries {
         cached.apply_change(&entry.key, Some((&entry.value, 1))).unwrap();
-        let (_, round_trip) = records.iter().find(|(prefix, _)| entry.key.starts_with(prefix)).expect(&entry.key);
+        // The longest prefix counts, because the heartbeat's key, for example, starts with that of the leader.
+        let matching = records.iter().filter(|(prefix, _)| entry.key.starts_with(prefix));
+        let (_, round_trip) = matching.max_by_key(|(prefix, _)| prefix.len()).expect(&entry.key);
         let stored = serde_json::from_slice(&entry.value).unwrap();
         missing.extend(lost_fields(&stored, Some(&round_trip(&stored).expect(&entry.key)), &entry.key));
     }
@@ -201,8 +286,8 @@ fn assert_no_field_is_lost(entries: &[store::Entry], records: &[(&str, RoundTrip
 }
 
 async fn assert_records_are_read_whole(format: u32, records: &[(&str, RoundTrip)]) {
-    let folder = unpack_fixture(format);
-    let (_, entries) = Embedded::open(&folder.path().join("state/store.redb")).unwrap().read("").await.unwrap();
+    let folder = unpack(&format!("format-{format}"), &["state/store.redb"]);
+    let entries = read_store(&folder.path().join("state")).await;
     assert_no_field_is_lost(&entries, records);
 
     let resources = RESOURCES.split(' ').inspect(|word| assert!(Kind::ALL.iter().any(|kind| kind.as_str() == *word), "{word}"));
@@ -215,14 +300,14 @@ async fn assert_records_are_read_whole(format: u32, records: &[(&str, RoundTrip)
 
 #[test]
 fn the_assignment_of_every_format_is_read_whole() {
-    for format in 1..=api::FORMAT_VERSION {
+    for (fixture, format) in FIXTURES {
         // A journal has an assignment, and then deltas.
         let name = if format < 3 { "assignment.json" } else { "assignment.journal" };
-        let file = fs::read(unpack_fixture(format).path().join("state/agent/ledger").join(name)).unwrap();
+        let file = fs::read(unpack(fixture, &["state/agent/ledger"]).path().join("state/agent/ledger").join(name)).unwrap();
         let first = serde_json::Deserializer::from_slice(&file).into_iter::<Value>().next().unwrap().unwrap();
         let stored = &first["content"];
         let written = round_trip::<api::assignment::Assignment>(stored).unwrap();
-        assert_eq!(lost_fields(stored, Some(&written), "assignment"), Vec::<String>::new(), "format {format}");
+        assert_eq!(lost_fields(stored, Some(&written), "assignment"), Vec::<String>::new(), "{fixture}");
     }
 }
 
@@ -242,8 +327,9 @@ fn assert_plans_are_migrated(before: &[store::Entry], after: &[store::Entry]) {
 
 #[tokio::test]
 async fn a_cluster_of_every_format_opens_with_all_its_objects() {
-    for format in 1..=api::FORMAT_VERSION {
-        let folder = unpack_fixture(format);
+    assert_eq!(FIXTURES.map(|(_, format)| format).last(), Some(&api::FORMAT_VERSION), "the present format needs a fixture");
+    for (fixture, format) in FIXTURES {
+        let folder = unpack(fixture, &["state/store.redb"]);
         let store = Arc::new(Embedded::open(&folder.path().join("state/store.redb")).unwrap());
         let (_, before) = store.read("").await.unwrap();
         let config =
@@ -257,12 +343,13 @@ async fn a_cluster_of_every_format_opens_with_all_its_objects() {
         let changed = changed.filter(|key| !key.starts_with(store_key::AUDIT));
         assert_plans_are_migrated(&before, &after);
         let expected = match format {
+            _ if fixture == LATEST => vec![store_key::LEADER],
             1 => vec![store_key::FORMAT, store_key::LEADER],
             // The sites get their metadata.
             api::FORMAT_VERSION => vec![store_key::LAST_CHANGE, store_key::LEADER],
             _ => vec![store_key::FORMAT, store_key::LAST_CHANGE, store_key::LEADER],
         };
-        assert_eq!(changed.collect::<Vec<_>>(), expected, "format {format}");
+        assert_eq!(changed.collect::<Vec<_>>(), expected, "{fixture}");
 
         let objects = before.iter().filter_map(|entry| ObjectRef::of_store_key(&entry.key));
         let objects = objects.chain([ObjectRef::new(ObjectKind::Site, "shop.example.org")]);
@@ -273,6 +360,7 @@ async fn a_cluster_of_every_format_opens_with_all_its_objects() {
         let newer = [ObjectKind::Stack, ObjectKind::Project, ObjectKind::User, Kind::Autoscaler.into(), Kind::Channel.into()];
         let newer = newer.into_iter().chain([Kind::Fleet, Kind::Manifest, Kind::Policy, Kind::Vservice].map(ObjectKind::from));
         let newer = newer.filter(|kind| format < 4 || !matches!(kind, ObjectKind::Project | ObjectKind::User));
+        let newer = newer.filter(|_| fixture != LATEST);
         assert_eq!(absent, newer.chain((format == 1).then_some(ObjectKind::Operation)).collect::<Vec<_>>());
         let owner = state.find_metadata(&ObjectRef::new(ObjectKind::Container, "notes")).unwrap().owner.unwrap();
         assert_eq!(owner, state.find_metadata(&ObjectRef::new(ObjectKind::App, "notes")).unwrap().reference());

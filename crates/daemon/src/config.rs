@@ -185,8 +185,8 @@ pub fn create_private_dir(path: &Path) -> Result<()> {
 mod tests {
     use super::*;
 
-    fn unpack_config(format: u32, directory: &str) -> tempfile::TempDir {
-        let archive = format!("{}/../../compat/format-{format}.tar.zst", env!("CARGO_MANIFEST_DIR"));
+    fn unpack_config(fixture: &str, directory: &str) -> tempfile::TempDir {
+        let archive = format!("{}/../../compat/{fixture}.tar.zst", env!("CARGO_MANIFEST_DIR"));
         let (state, file) = (tempfile::tempdir().unwrap(), format!("{directory}/{FILE}"));
         let arguments = ["--strip-components=1", "-xf", archive.as_str(), file.as_str()];
         assert!(std::process::Command::new("tar").args(arguments).current_dir(&state).status().unwrap().success());
@@ -195,19 +195,21 @@ mod tests {
 
     #[test]
     fn the_configuration_of_a_member_of_format_4_is_read_whole() {
-        let state = unpack_config(4, "member");
-        let stored: serde_json::Value = serde_json::from_slice(&fs::read(state.path().join(FILE)).unwrap()).unwrap();
-        let config = Locked::open(state.path()).unwrap().config;
-        assert!(config.format == 4 && config.member.is_some());
-        let written = api::json::to_value(config).unwrap();
-        for (field, value) in stored.as_object().unwrap() {
-            assert_eq!(written.get(field), Some(value), "{field}");
+        for fixture in ["format-4", "release-0.2.0"] {
+            let state = unpack_config(fixture, "member");
+            let stored: serde_json::Value = serde_json::from_slice(&fs::read(state.path().join(FILE)).unwrap()).unwrap();
+            let config = Locked::open(state.path()).unwrap().config;
+            assert!(config.format == 4 && config.member.is_some());
+            let written = api::json::to_value(config).unwrap();
+            for (field, value) in stored.as_object().unwrap() {
+                assert_eq!(written.get(field), Some(value), "{field} of {fixture}");
+            }
         }
     }
 
     #[test]
     fn a_change_raises_an_old_format_and_a_newer_one_is_refused() {
-        let state = unpack_config(1, "state");
+        let state = unpack_config("format-1", "state");
         let (mut locked, file) = (Locked::open(state.path()).unwrap(), state.path().join(FILE));
         locked.update(|config| config.manager = false).unwrap();
         assert_eq!(read(&file).unwrap().unwrap().format, BinaryFacts::own().oldest_format);

@@ -1,14 +1,18 @@
-//! Tests that the current binary runs on the state and the backup that release befae8b wrote, and on a member's state.
-//! `compat/make-fixture.sh` shows their contents.
+//! Tests that the current binary runs on the state and the backup that releases befae8b and 0.2.0 wrote, and on a member's
+//! state. `compat/make-fixture.sh` shows their contents.
 
-use lab::{Lab, OUTSIDE, command_line::ok, eventually};
+use lab::{
+    Lab, OUTSIDE,
+    command_line::{ok, words},
+    eventually,
+};
 use std::{fs, time::Duration};
 
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Unpacks the fixture into the lab's temporary directory and returns that directory.
-fn unpack_fixture(lab: &Lab, format: u32) -> String {
-    let archive = format!("{}/../../compat/format-{format}.tar.zst", env!("CARGO_MANIFEST_DIR"));
+fn unpack_fixture(lab: &Lab, fixture: &str) -> String {
+    let archive = format!("{}/../../compat/{fixture}.tar.zst", env!("CARGO_MANIFEST_DIR"));
     let folder = lab.files().display().to_string();
     lab.exec_on(OUTSIDE, &["tar", "--xattrs", "--xattrs-include=*", "--numeric-owner", "-xf", &archive, "-C", &folder])
         .run()
@@ -16,10 +20,16 @@ fn unpack_fixture(lab: &Lab, format: u32) -> String {
     folder
 }
 
+/// Waits until a file of a container, given as `NAME:PATH`, has this text.
+#[track_caller]
+fn wait_for_file(lab: &Lab, path: &str, text: &str) {
+    let copy = lab.files().join("copy").display().to_string();
+    eventually(START_TIMEOUT, path, || lab.roost(&["cp", path, &copy]).code == 0 && fs::read_to_string(&copy).unwrap() == text);
+}
+
 /// Checks the image, writable layer, volumes, config and secret in the running containers.
 #[track_caller]
 pub fn assert_data_is_intact(lab: &Lab) {
-    let copy = lab.files().join("copy").display().to_string();
     for (path, text) in [
         ("one:/etc/image-file", "from-image\n"),
         ("one:/layer-file", "from-layer\n"),
@@ -28,16 +38,14 @@ pub fn assert_data_is_intact(lab: &Lab) {
         ("one:/etc/settings", "from-config\n"),
         ("one:/run/secrets/word", "from-secret"),
     ] {
-        eventually(START_TIMEOUT, path, || {
-            lab.roost(&["cp", path, &copy]).code == 0 && fs::read_to_string(&copy).unwrap() == text
-        });
+        wait_for_file(lab, path, text);
     }
     eventually(START_TIMEOUT, "the containers run", || ["one", "web/1"].iter().all(|name| lab.container(name).pid.is_some()));
 }
 
 /// Restarts s1 on the fixture's state, and waits until its containers run.
 pub fn start_on_fixture(lab: &Lab) {
-    restart_on(lab, &format!("{}/state", unpack_fixture(lab, 1)));
+    restart_on(lab, &format!("{}/state", unpack_fixture(lab, "format-1")));
     assert_data_is_intact(lab);
 }
 
@@ -54,8 +62,18 @@ fn restart_on(lab: &Lab, folder: &str) {
 
 #[test]
 fn a_manager_starts_on_the_etcd_data_of_format_4() {
+    start_a_member("format-4");
+}
+
+#[test]
+#[ignore = "long: the test of format 4 covers the same steps, and a unit test reads this fixture's mirror"]
+fn a_manager_starts_on_the_etcd_data_of_release_0_2_0() {
+    start_a_member("release-0.2.0");
+}
+
+fn start_a_member(fixture: &str) {
     let lab = &Lab::up(1);
-    let state = format!("{}/member", unpack_fixture(lab, 4));
+    let state = format!("{}/member", unpack_fixture(lab, fixture));
     // Without these files, the keys of secrets must come from etcd.
     for keys in ["secrets.key", "agent/secrets.key"] {
         fs::remove_file(format!("{state}/{keys}")).unwrap();
@@ -85,9 +103,62 @@ fn a_server_starts_on_the_state_of_format_1() {
 }
 
 #[test]
-fn a_cluster_is_restored_from_a_backup_of_format_1() {
+fn a_server_starts_on_the_state_of_release_0_2_0() {
     let lab = &Lab::up(1);
-    let repository = format!("{}/repository", unpack_fixture(lab, 1));
+    restart_on(lab, &format!("{}/state", unpack_fixture(lab, "release-0.2.0")));
+    assert_deployments_run(lab);
+    assert_data_is_intact(lab);
+    for (line, text) in [
+        ("stack diff blog 1 2", "blog-token"),
+        ("stack history pushed", "1 changed"),
+        ("stack git followed", "followed.git"),
+        ("compose ls", "cart"),
+        ("manifest list", "widget"),
+        ("job show blog-report", "Europe/Berlin"),
+        ("alert settings", "99"),
+        ("--project shop alert list --all", "quota"),
+        ("channel list", "chat"),
+        ("fleet show burst", "paused"),
+        ("sso show", "127.0.0.1:8099"),
+        ("cluster conflicts", "lost"),
+    ] {
+        let out = lab.roost(&words(line));
+        assert!(out.stdout.contains(text), "{out}");
+    }
+    // An undo decrypts the earlier revision, and applies it.
+    ok(lab, "stack undo blog");
+    wait_for_file(lab, "blog/1:/run/secrets/blog-token", "first");
+}
+
+/// Checks the workloads of the stack, the application, the Compose project, Kubernetes and Docker.
+#[track_caller]
+fn assert_deployments_run(lab: &Lab) {
+    // The Compose project mounts this directory of the server, which is not part of the fixture.
+    lab.exec_on("s1", &["mkdir", "-p", "/run/cart/uploads"]).run().assert_code(0);
+    let idle = ["blog/1", "cart-my-web/1", "store--sts/1", "docked"].map(|name| (name, "/bin/idle"));
+    for (name, program) in idle.into_iter().chain([("pushed/1", "/idle")]) {
+        // The command fails while the manager is still starting.
+        eventually(START_TIMEOUT, name, || lab.roost(&["exec", name, "--", program]).code == 0);
+    }
+    wait_for_file(lab, "blog/1:/html/index.html", "from-stack\n");
+    wait_for_file(lab, "store--sts/1:/data/volume-file", "from-volume\n");
+}
+
+#[test]
+fn a_cluster_is_restored_from_a_backup_of_format_1() {
+    restore_a_cluster(&Lab::up(1), "format-1");
+}
+
+#[test]
+#[ignore = "long: restores the workloads of every kind of deployment"]
+fn a_cluster_is_restored_from_a_backup_of_release_0_2_0() {
+    let lab = &Lab::up(1);
+    restore_a_cluster(lab, "release-0.2.0");
+    assert_deployments_run(lab);
+}
+
+fn restore_a_cluster(lab: &Lab, fixture: &str) {
+    let repository = format!("{}/repository", unpack_fixture(lab, fixture));
     lab.command_on("s1", &["down", "-y"]).run().assert_code(0);
     let restore = ["restore", &repository, "--passphrase-file", "-", "--advertise", "10.200.0.1"];
     lab.command_on("s1", &restore).stdin("a-long-passphrase\n").timeout(2 * START_TIMEOUT).run().assert_code(0);

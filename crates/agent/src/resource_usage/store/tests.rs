@@ -95,3 +95,19 @@ fn the_rings_stay_within_the_documented_size() {
     let files: std::collections::BTreeSet<_> = steps.map(|(resolution, number)| store.path(resolution, number)).collect();
     assert_eq!(((files.len() + 1) * file::BYTES_MAX).div_ceil(1 << 20), 208);
 }
+
+#[test]
+fn the_history_of_release_0_2_0_is_read_whole() {
+    let (archive, folder) =
+        (concat!(env!("CARGO_MANIFEST_DIR"), "/../../compat/release-0.2.0.tar.zst"), tempfile::tempdir().unwrap());
+    let arguments = ["--strip-components=2", "-xf", archive, "state/agent/history"];
+    assert!(std::process::Command::new("tar").args(arguments).current_dir(&folder).status().unwrap().success());
+    let (store, mut resolutions) = (Store::new(folder.path()), Vec::new());
+    for path in fs::read_dir(&store.directory).unwrap().map(|file| file.unwrap().path()) {
+        let text = fs::read_to_string(&path).unwrap();
+        let step = file::decode(text.as_bytes(), &|_| true).unwrap();
+        assert_eq!(file::encode(&step).unwrap(), text);
+        resolutions.extend(Resolution::ALL.into_iter().filter(|resolution| store.path(*resolution, step.number) == path));
+    }
+    assert!(Resolution::ALL.iter().all(|resolution| resolutions.contains(resolution)));
+}
