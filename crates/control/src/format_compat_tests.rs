@@ -110,8 +110,8 @@ const RECORDS_OF_0_2: &[(&str, RoundTrip)] = &[
     (store_key::LOST_IDS, round_trip::<api::report::strays::LostIds>),
     (store_key::UPGRADE, round_trip::<api::cluster::upgrade::ClusterUpgrade>),
     (store_key::ALERTS, round_trip::<plan::alerts::AlertRecord>),
-    (store_key::ALERT_RULES, round_trip::<Value>),
-    ("webhook/alerts/", round_trip::<Value>),
+    (store_key::ALERT_RULES, round_trip::<service::alerts::ProjectRules>),
+    ("webhook/alerts/", round_trip::<service::webhooks::Ledger>),
     (store_key::IDENTITY_KEY, round_trip::<String>),
     (store_key::SSO, round_trip::<String>),
     (store_key::CONSOLE, round_trip::<api::cluster::console::ConsoleSettings>),
@@ -133,6 +133,8 @@ const IN_NO_FIXTURE: &[&str] = &[
     store_key::AUDIT_PENDING,
     // Nothing writes this key.
     store_key::AUTHORITY,
+    // Only an upgrade of two architectures writes this key. Its binaries have the same type as those of the upgrade's record.
+    "upgrade-binaries",
 ];
 
 /// The kinds of named resources in format 1.
@@ -226,8 +228,8 @@ async fn the_encrypted_records_of_the_latest_release_are_read_whole() {
         ("stack-revision/blog/1-source", round_trip::<api::stack::StackSource>),
         ("stack-revision/cart/1", round_trip::<Vec<api::stack::StackObject>>),
         ("stack-revision/pushed/2", round_trip::<Vec<api::stack::StackObject>>),
-        ("stack-revision/followed/first", round_trip::<Value>),
-        (store_key::SSO, round_trip::<Value>),
+        ("stack-revision/followed/first", round_trip::<service::applications::Pending>),
+        (store_key::SSO, round_trip::<service::sso::StoredSso>),
     ];
     let folder = unpack(LATEST, &["state/store.redb", "state/secrets.key"]);
     let state = folder.path().join("state");

@@ -4,6 +4,7 @@ mod observer;
 mod settings;
 
 pub use observer::Observer;
+pub use settings::ProjectRules;
 
 use crate::explain::Explainer;
 use admit::Actor;
@@ -16,7 +17,6 @@ use api::{
 };
 use cluster::{Cluster, Write, clock, codec::encode};
 use plan::alerts::{AlertRecord, Inputs, Observations, Tracker};
-use settings::ProjectRules;
 use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 use tokio::sync::{Mutex, MutexGuard};
 

@@ -19,7 +19,7 @@ const MAX_TEXT: usize = 500;
 
 /// The stored thresholds and silences of one project.
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(super) struct ProjectRules {
+pub struct ProjectRules {
     pub project: ProjectId,
     pub settings: AlertSettings,
     silences: Vec<Silence>,

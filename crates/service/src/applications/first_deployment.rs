@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 /// The stored settings. They are encrypted, because variables can be passwords.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Pending {
+pub struct Pending {
     pub creator: Actor,
     pub settings: FirstDeployment,
 }

@@ -16,6 +16,7 @@ mod settings;
 mod webhook;
 mod work;
 
+pub use first_deployment::Pending;
 pub use push::ADVERTISEMENT_HEADER;
 pub use settings::GitRequest;
 pub use webhook::{Delivery, Proof};

@@ -40,7 +40,7 @@ const MAX_CALLS: usize = 64;
 
 /// The settings in the store, where they are encrypted as a whole.
 #[derive(Serialize, Deserialize)]
-struct StoredSso {
+pub struct StoredSso {
     config: SsoRequest,
     #[serde(default)]
     dialect: Dialect,

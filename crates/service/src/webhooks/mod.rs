@@ -7,6 +7,7 @@ mod heartbeat;
 mod receiver;
 mod retry;
 
+pub use alerts::Ledger;
 pub use events::Cursor;
 
 use crate::records;

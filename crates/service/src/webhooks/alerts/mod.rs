@@ -7,6 +7,8 @@ mod ledger;
 mod services;
 mod text;
 
+pub use ledger::Ledger;
+
 use super::{
     receiver::{Receiver, Source},
     retry::Action,
@@ -19,7 +21,7 @@ use api::{
     resource::{ChannelType, Kind, Record, Spec},
 };
 use cluster::{Cluster, Write, clock, codec::encode};
-use ledger::{Ledger, Notice, Phase};
+use ledger::{Notice, Phase};
 use services::Attempt;
 use std::{sync::Arc, time::Duration};
 use tokio::{
