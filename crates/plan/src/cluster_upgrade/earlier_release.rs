@@ -7,7 +7,11 @@ const MAX_NAMED: usize = 10;
 
 /// Fails if a stored object has a kind or setting that the binary's version is known to reject.
 pub fn check_objects(binary: &Binary, state: &ClusterState) -> Result<()> {
-    let mut found = if binary.facts.version == "0.1.0" { added_in_0_2(state) } else { Vec::new() };
+    let mut found = match binary.facts.version.as_str() {
+        "0.1.0" => added_in_0_2(state),
+        // Release 0.2.0 decodes all that this version stores. Anything that it cannot decode must be listed for 0.1.0 too.
+        _ => Vec::new(),
+    };
     if found.is_empty() {
         return Ok(());
     }
@@ -19,6 +23,7 @@ pub fn check_objects(binary: &Binary, state: &ClusterState) -> Result<()> {
         .hint("delete them or remove the settings in brackets, and repeat the command"))
 }
 
+/// Names the objects that release 972971a0 cannot decode. It is the only release of this format that calls itself 0.1.0.
 fn added_in_0_2(state: &ClusterState) -> Vec<String> {
     let records = state.records.without_manifests().filter_map(|record| {
         let setting = match &record.spec {

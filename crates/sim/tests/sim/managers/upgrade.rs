@@ -131,6 +131,14 @@ fn an_earlier_release_is_refused_while_it_cannot_read_an_object() {
 }
 
 #[test]
+fn release_0_2_0_is_accepted_with_an_object_that_only_0_1_0_cannot_read() {
+    sim::test(1, async |cluster| {
+        let _: Value = cluster.client(cluster.leader()).put("/v1/networks/back", &json!({"internal": true})).await.unwrap();
+        start(cluster, "1", version("0.2.0")).await.unwrap();
+    });
+}
+
+#[test]
 fn each_server_gets_the_binary_of_its_architecture_and_goes_back_to_its_own() {
     sim::test_with_managers(3, 3, async |cluster| {
         assert_refused(upload_foreign(cluster, "a", "2").await, Kind::Usage, "no such server");
