@@ -11,7 +11,7 @@ use std::net::Ipv4Addr;
 /// The name of the image that the manager builds from its own binary. Roost's own containers run from it.
 pub const ROOST_IMAGE: &str = concat!("roost:", env!("CARGO_PKG_VERSION"));
 /// The values of [`ROOST_IMAGE`] in earlier releases. Older command lines send these names, and stored specs contain them.
-const EARLIER_ROOST_IMAGES: &[&str] = &["roost:0.1.0"];
+const EARLIER_ROOST_IMAGES: &[&str] = &["roost:0.1.0", "roost:0.2.0"];
 
 /// Whether the manager builds the image with this stored name from its own binary.
 pub fn is_roost_image(name: &str) -> bool {
