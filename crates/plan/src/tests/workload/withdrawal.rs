@@ -191,30 +191,46 @@ proptest! {
             }
         });
     }
+}
 
-    #[test]
-    fn a_job_with_data_is_never_down_on_two_servers(servers in 2usize..5, count in 2usize..17, fails in any::<bool>()) {
-        let mut world = upgrading(servers, count, "volume=data strategy=spread monitor=1s");
-        if fails {
-            fail_after(&mut world, count / 2);
-        }
-        each_step(&mut world, |before, after| {
-            let plan = after.plan("web");
-            let was_running = |one: &Placement| before.plan("web").placements.iter().any(|old| old.id == one.id && old.wanted == Wanted::Run);
-            if plan.placements.iter().any(|one| one.wanted == Wanted::Drain && was_running(one)) {
-                let down = plan.placements.iter().filter(|one| one.wanted != Wanted::Run || !after.state.is_ready(one));
-                assert_eq!(down.map(|one| &one.server).collect::<BTreeSet<_>>().len(), 1, "{}", after.show());
+/// This test and the next have so few cases that they try all of them.
+#[test]
+fn a_job_with_data_is_never_down_on_two_servers() {
+    for (servers, count) in (2..5).flat_map(|servers| (2..17).map(move |count| (servers, count))) {
+        for fails in [false, true] {
+            let mut world = upgrading(servers, count, "volume=data strategy=spread monitor=1s");
+            if fails {
+                fail_after(&mut world, count / 2);
             }
-        });
+            each_step(&mut world, |before, after| {
+                let plan = after.plan("web");
+                let was_running = |one: &Placement| {
+                    before.plan("web").placements.iter().any(|old| old.id == one.id && old.wanted == Wanted::Run)
+                };
+                if plan.placements.iter().any(|one| one.wanted == Wanted::Drain && was_running(one)) {
+                    let down = plan.placements.iter().filter(|one| one.wanted != Wanted::Run || !after.state.is_ready(one));
+                    assert_eq!(down.map(|one| &one.server).collect::<BTreeSet<_>>().len(), 1, "{}", after.show());
+                }
+            });
+        }
     }
+}
 
-    #[test]
-    fn instances_in_the_host_network_never_share_a_server_in_an_upgrade(servers in 1usize..6, spare in 0usize..3, parallel in 1u32..4) {
-        let mut world = upgrading(servers + spare, servers, &format!("network=host parallel={parallel} monitor=1s"));
-        each_step(&mut world, |_, after| {
-            let placements = &after.plan("web").placements;
-            assert_eq!(placements.iter().map(|one| &one.server).collect::<BTreeSet<_>>().len(), placements.len(), "{}", after.show());
-        });
-        prop_assert_eq!(revisions(&world, "web"), vec![2; servers]);
+#[test]
+fn instances_in_the_host_network_never_share_a_server_in_an_upgrade() {
+    for (count, spare) in (1..6).flat_map(|count| (0..3).map(move |spare| (count, spare))) {
+        for parallel in 1..4 {
+            let mut world = upgrading(count + spare, count, &format!("network=host parallel={parallel} monitor=1s"));
+            each_step(&mut world, |_, after| {
+                let placements = &after.plan("web").placements;
+                assert_eq!(
+                    placements.iter().map(|one| &one.server).collect::<BTreeSet<_>>().len(),
+                    placements.len(),
+                    "{}",
+                    after.show()
+                );
+            });
+            assert_eq!(revisions(&world, "web"), vec![2; count], "{spare} spare servers, {parallel} at once");
+        }
     }
 }
