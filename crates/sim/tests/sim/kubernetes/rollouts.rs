@@ -34,6 +34,10 @@ fn upgrade_and_crash(lab: &Lab, kind: &str, annotations: &Value, seconds: u32) {
     write(lab, http::Method::PUT, &format!("{list}/db"), &workload(kind, 2, annotations));
     for _ in 0..seconds {
         advance(Duration::from_secs(1));
+        // A container spends most of the time in its back-off, and asking the runtime costs much less than a command.
+        if lab.pods("s1").is_empty() {
+            continue;
+        }
         lab.containers().iter().filter(|one| one.revision == 2 && one.pid.is_some()).for_each(|one| lab.exit(&one.name, 1));
     }
 }
