@@ -1,16 +1,27 @@
 //! Tests the flags of Docker commands other than `run`.
 
 use crate::{SIZE, shell, with_images};
-use lab::eventually;
+use lab::{Lab, eventually};
 use std::{fs, os::unix::fs::MetadataExt as _, time::Duration};
 
 /// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[test]
-fn flags_of_ps_logs_exec_inspect_and_rm_work() {
-    let lab = with_images(&[]);
-    let ok = |line: &str| shell(&lab, line).run().assert_code(0).stdout.trim().to_owned();
+fn commands_other_than_run_work() {
+    lab::share!(
+        with_images(&[]),
+        [
+            flags_of_ps_logs_exec_inspect_and_rm_work,
+            files_keep_their_owners_and_links_are_followed_when_asked,
+            builds_take_their_file_and_cpu_limits_from_flags,
+            behaviour_that_scripts_rely_on_matches_docker,
+        ]
+    );
+}
+
+fn flags_of_ps_logs_exec_inspect_and_rm_work(lab: &Lab) {
+    let ok = |line: &str| shell(lab, line).run().assert_code(0).stdout.trim().to_owned();
     ok("docker run -d --name one stand-in");
     ok("docker run --name two --log-opt labels=tier --label tier=front stand-in sh -c 'echo a; sleep 0.2; echo b'");
     assert_eq!(ok("docker ps --all --last 1 --format '{{.Names}}'"), "two");
@@ -23,20 +34,18 @@ fn flags_of_ps_logs_exec_inspect_and_rm_work() {
     assert_eq!(ok("docker logs --until 2001-01-01T00:00:00Z two"), "");
     assert_eq!(ok("docker logs --details --tail 1 two"), "tier=front b");
     assert_eq!(ok("echo typed | docker exec --interactive one cat"), "typed");
-    let terminal = shell(&lab, "docker exec --tty one sh -c 'test -t 1 && echo yes'").on_terminal(SIZE).wait(0);
+    let terminal = shell(lab, "docker exec --tty one sh -c 'test -t 1 && echo yes'").on_terminal(SIZE).wait(0);
     assert!(terminal.contains("yes"), "{terminal}");
     let size: u64 = ok("docker inspect --size --format '{{.SizeRw}}' one").parse().unwrap();
     ok("docker exec one dd if=/dev/zero of=/large bs=1M count=1");
     assert!(ok("docker inspect --size --format '{{.SizeRw}}' one").parse::<u64>().unwrap() >= size + (1 << 20));
-    shell(&lab, "docker rm one").run().assert_code(4);
+    shell(lab, "docker rm one").run().assert_code(4);
     ok("docker rm --force --volumes one two");
     assert_eq!(ok("docker ps --all --quiet"), "");
 }
 
-#[test]
-fn files_keep_their_owners_and_links_are_followed_when_asked() {
-    let lab = with_images(&[]);
-    let ok = |line: &str| shell(&lab, line).run().assert_code(0).stdout.trim().to_owned();
+fn files_keep_their_owners_and_links_are_followed_when_asked(lab: &Lab) {
+    let ok = |line: &str| shell(lab, line).run().assert_code(0).stdout.trim().to_owned();
     ok("docker run -d --name one stand-in && docker exec one sh -c 'echo x > /f; chown 1000:1000 /f; ln -s /f /link'");
     ok("docker cp one:/f plain && docker cp --archive one:/f kept");
     ok("docker cp one:/link link && docker cp --follow-link one:/link followed");
@@ -45,10 +54,8 @@ fn files_keep_their_owners_and_links_are_followed_when_asked() {
     assert!(file("link").is_symlink() && file("followed").is_file());
 }
 
-#[test]
-fn builds_take_their_file_and_cpu_limits_from_flags() {
-    let lab = with_images(&[]);
-    let ok = |line: &str| shell(&lab, line).run().assert_code(0).stdout.trim().to_owned();
+fn builds_take_their_file_and_cpu_limits_from_flags(lab: &Lab) {
+    let ok = |line: &str| shell(lab, line).run().assert_code(0).stdout.trim().to_owned();
     let folder = lab.files().join("here/app");
     fs::create_dir_all(&folder).unwrap();
     let quota = "cat /sys/fs/cgroup/cpu/cpu.cfs_quota_us /sys/fs/cgroup/cpu.max 2>/dev/null | cut -d ' ' -f 1 > /quota";
@@ -61,10 +68,8 @@ fn builds_take_their_file_and_cpu_limits_from_flags() {
     assert_eq!(ok("docker run --rm app cat /quota /cores"), "40000\n0", "the quota is scaled to the fixed period");
 }
 
-#[test]
-fn behaviour_that_scripts_rely_on_matches_docker() {
-    let lab = with_images(&[]);
-    let ok = |line: &str| shell(&lab, line).run().assert_code(0).stdout.trim().to_owned();
+fn behaviour_that_scripts_rely_on_matches_docker(lab: &Lab) {
+    let ok = |line: &str| shell(lab, line).run().assert_code(0).stdout.trim().to_owned();
     ok("docker rm -f nobody");
     ok("docker run -d --name My_db stand-in");
     assert_eq!(ok("docker container ls -aq --filter name=^my_db$"), "my-db");
@@ -82,7 +87,7 @@ fn behaviour_that_scripts_rely_on_matches_docker() {
     ok("docker exec my_db touch /made && docker commit -m first -a me -c 'CMD [\"ls\", \"/made\"]' -c 'ENV A=b' my_db snap:1");
     assert_eq!(ok("docker run --rm snap:1"), "/made");
     assert_eq!(ok("docker run --rm snap:1 sh -c 'echo $A'"), "b");
-    shell(&lab, "docker commit -c 'COPPY a b' my_db snap:2").run().assert_code(2);
+    shell(lab, "docker commit -c 'COPPY a b' my_db snap:2").run().assert_code(2);
     ok("docker run -d --name again --restart always stand-in && docker kill again");
     let ended = || ok("docker ps -aq --filter name=again --filter status=exited") == "again";
     eventually(TIMEOUT, "it is killed", ended);

@@ -1,7 +1,7 @@
 //! Tests the effect of each `docker run` flag, as seen from inside the container.
 
 use crate::{SIZE, run_script, shell, with_images};
-use lab::eventually;
+use lab::{Lab, eventually};
 use std::{fs, time::Duration};
 
 /// A generous timeout for any step on a loaded machine.
@@ -65,9 +65,23 @@ fn flags_take_effect_inside_the_container() {
 }
 
 #[test]
-fn flags_take_effect_outside_the_container() {
-    let lab = with_images(&[]);
-    let ok = |line: &str| shell(&lab, line).run().assert_code(0).stdout.trim().to_owned();
+fn flags_of_run_work() {
+    lab::share!(
+        with_images(&[]),
+        [
+            flags_take_effect_outside_the_container,
+            stream_and_stop_signal_flags_work,
+            health_check_timing_flags_work,
+            output_formats_match_docker,
+            everything_after_the_image_is_the_command,
+            flags_override_the_interval_of_an_images_check,
+            a_dangling_symlink_can_be_a_mount_target,
+        ]
+    );
+}
+
+fn flags_take_effect_outside_the_container(lab: &Lab) {
+    let ok = |line: &str| shell(lab, line).run().assert_code(0).stdout.trim().to_owned();
     ok("echo tier=front > labels");
     let names = "--name one --cidfile id --label-file labels --annotation team=a --network-alias store";
     ok(&format!("docker run -d {names} --expose 53/udp --publish-all -v data:/data stand-in"));
@@ -76,20 +90,18 @@ fn flags_take_effect_outside_the_container() {
     let ports = ok("docker port one");
     assert!(ports.contains("53/udp -> ") && ports.contains("80/tcp -> "), "{ports}");
     ok("docker exec one touch /data/x");
-    assert_eq!(run_script(&lab, "--volumes-from one", "ls /data"), "x");
-    assert!(run_script(&lab, "", "nslookup store.internal").contains(&lab.container("one").address.unwrap().to_string()));
+    assert_eq!(run_script(lab, "--volumes-from one", "ls /data"), "x");
+    assert!(run_script(lab, "", "nslookup store.internal").contains(&lab.container("one").address.unwrap().to_string()));
     let server = lab.exec_on("s1", &["readlink", "/proc/self/ns/ipc"]).run().assert_code(0).stdout;
-    assert_eq!(run_script(&lab, "--ipc host", "readlink /proc/self/ns/ipc"), server.trim());
+    assert_eq!(run_script(lab, "--ipc host", "readlink /proc/self/ns/ipc"), server.trim());
 }
 
-#[test]
-fn stream_and_stop_signal_flags_work() {
-    let lab = with_images(&[]);
-    let ok = |line: &str| shell(&lab, line).run().assert_code(0).stdout.trim().to_owned();
-    let half = shell(&lab, "docker run --rm --attach stderr stand-in sh -c 'echo out; echo err >&2'").run().assert_code(0);
+fn stream_and_stop_signal_flags_work(lab: &Lab) {
+    let ok = |line: &str| shell(lab, line).run().assert_code(0).stdout.trim().to_owned();
+    let half = shell(lab, "docker run --rm --attach stderr stand-in sh -c 'echo out; echo err >&2'").run().assert_code(0);
     assert_eq!((half.stdout.as_str(), half.stderr.as_str()), ("", "err\n"));
     assert_eq!(ok("echo typed | docker run --rm --interactive stand-in cat"), "typed");
-    let terminal = shell(&lab, "docker run --rm --tty stand-in sh -c 'test -t 1 && echo yes'").on_terminal(SIZE).wait(0);
+    let terminal = shell(lab, "docker run --rm --tty stand-in sh -c 'test -t 1 && echo yes'").on_terminal(SIZE).wait(0);
     assert!(terminal.contains("yes"), "{terminal}");
     let listens = "trap \"echo asked; exit 0\" USR1; while :; do sleep 0.1; done";
     ok(&format!("docker run -d --name one --stop-signal USR1 stand-in sh -c '{listens}'"));
@@ -97,11 +109,9 @@ fn stream_and_stop_signal_flags_work() {
     assert_eq!(ok("docker logs one"), "asked");
 }
 
-#[test]
-fn health_check_timing_flags_work() {
-    let lab = with_images(&[]);
+fn health_check_timing_flags_work(lab: &Lab) {
     let run = |name: &str, flags: &str| {
-        shell(&lab, &format!("docker run -d --name {name} {flags} stand-in sh -c 'sleep 1; touch /ok; exec sleep 600'")).run()
+        shell(lab, &format!("docker run -d --name {name} {flags} stand-in sh -c 'sleep 1; touch /ok; exec sleep 600'")).run()
     };
     // Failures do not count during the start period, and the one-hour interval applies only afterwards.
     let slow = "--health-interval 1h --health-retries 1 --health-start-period 1h --health-start-interval 100ms";
@@ -111,10 +121,8 @@ fn health_check_timing_flags_work() {
     assert_eq!(out.assert_code(0).stdout, "stuck\n", "it runs, which is what was asked for");
 }
 
-#[test]
-fn output_formats_match_docker() {
-    let lab = with_images(&[]);
-    let ok = |line: &str| shell(&lab, line).run().assert_code(0).stdout.trim().to_owned();
+fn output_formats_match_docker(lab: &Lab) {
+    let ok = |line: &str| shell(lab, line).run().assert_code(0).stdout.trim().to_owned();
     assert_eq!(ok("docker run -d --name web -p 127.0.0.1:8080:80 -l tier=front --restart on-failure:3 stand-in"), "web");
     assert_eq!(ok("docker ps -q"), "web");
     assert_eq!(
@@ -128,7 +136,7 @@ fn output_formats_match_docker() {
     assert_eq!(ok("docker port web 80"), "127.0.0.1:8080");
     assert_eq!(ok("docker exec -e A=1 -w /srv -u 1000 web sh -c 'echo $A; pwd; id -u'"), "1\n/srv\n1000");
     ok("docker exec -d web sh -c 'sleep 0.3; touch /tmp/done'");
-    eventually(TIMEOUT, "the detached command finished", || shell(&lab, "docker exec web ls /tmp/done").run().code == 0);
+    eventually(TIMEOUT, "the detached command finished", || shell(lab, "docker exec web ls /tmp/done").run().code == 0);
     ok("docker pause web");
     assert_eq!(ok("docker ps --format '{{.State}}'"), "paused");
     ok("docker unpause web");
@@ -145,53 +153,47 @@ fn output_formats_match_docker() {
     assert_eq!(ok("docker ps -aq"), "");
 }
 
-#[test]
-fn everything_after_the_image_is_the_command() {
-    let lab = with_images(&[]);
-    assert_eq!(run_script(&lab, "", "echo a"), "a");
-    let out = shell(&lab, "docker run --rm stand-in echo -n --name x -p 1").run().assert_code(0);
+fn everything_after_the_image_is_the_command(lab: &Lab) {
+    assert_eq!(run_script(lab, "", "echo a"), "a");
+    let out = shell(lab, "docker run --rm stand-in echo -n --name x -p 1").run().assert_code(0);
     assert_eq!(out.stdout, "--name x -p 1");
-    let said = shell(&lab, "docker run -it --rm stand-in stty size").on_terminal(SIZE).wait(0);
+    let said = shell(lab, "docker run -it --rm stand-in stty size").on_terminal(SIZE).wait(0);
     assert!(said.contains("27 91"), "{said}");
-    shell(&lab, "docker run --rm stand-in sh -c 'exit 42'").run().assert_code(42);
-    let never = shell(&lab, "docker run --rm --pull never nobody ls /a").run().assert_code(3).stderr;
+    shell(lab, "docker run --rm stand-in sh -c 'exit 42'").run().assert_code(42);
+    let never = shell(lab, "docker run --rm --pull never nobody ls /a").run().assert_code(3).stderr;
     assert!(never.contains("no image nobody") && !never.contains("asking"), "{never}");
-    shell(&lab, "docker run ''").run().assert_code(2);
-    let unchanged = shell(&lab, "docker run --rm -u 4294967295 stand-in id").run();
+    shell(lab, "docker run ''").run().assert_code(2);
+    let unchanged = shell(lab, "docker run --rm -u 4294967295 stand-in id").run();
     assert!(unchanged.code != 0 && !unchanged.stdout.contains("uid"), "{unchanged}");
-    shell(&lab, "docker run --rm -v /nowhere/of/mine:/x:what stand-in true").run().assert_code(2);
-    let noted = shell(&lab, "docker run --rm --cgroup-parent x stand-in true").run().assert_code(0).stderr;
+    shell(lab, "docker run --rm -v /nowhere/of/mine:/x:what stand-in true").run().assert_code(2);
+    let noted = shell(lab, "docker run --rm --cgroup-parent x stand-in true").run().assert_code(0).stderr;
     assert!(noted.contains("--cgroup-parent has no effect"), "{noted}");
-    let refused = shell(&lab, "docker run --rm --ip6 ::7 stand-in true").run().assert_code(2).stderr;
+    let refused = shell(lab, "docker run --rm --ip6 ::7 stand-in true").run().assert_code(2).stderr;
     assert!(refused.contains("--ip6 is not possible"), "{refused}");
 }
 
-#[test]
-fn flags_override_the_interval_of_an_images_check() {
-    let lab = with_images(&[]);
+fn flags_override_the_interval_of_an_images_check(lab: &Lab) {
     let folder = lab.files().join("here/checked");
     fs::create_dir_all(&folder).unwrap();
     fs::write(folder.join("Dockerfile"), "FROM tiny\nHEALTHCHECK --interval=1h CMD test -e /ok\n").unwrap();
-    shell(&lab, "docker build -t checked checked").run().assert_code(0);
+    shell(lab, "docker build -t checked checked").run().assert_code(0);
     let often = "--health-interval 100ms --health-retries 1";
-    shell(&lab, &format!("docker run -d --name c {often} checked sh -c 'touch /ok; exec sleep 600'")).run().assert_code(0);
-    let health = || shell(&lab, "docker inspect -f '{{.State.Health.Status}}' c").run().assert_code(0).stdout.trim().to_owned();
+    shell(lab, &format!("docker run -d --name c {often} checked sh -c 'touch /ok; exec sleep 600'")).run().assert_code(0);
+    let health = || shell(lab, "docker inspect -f '{{.State.Health.Status}}' c").run().assert_code(0).stdout.trim().to_owned();
     assert_eq!(health(), "healthy");
-    shell(&lab, "docker exec c rm /ok").run().assert_code(0);
+    shell(lab, "docker exec c rm /ok").run().assert_code(0);
     eventually(TIMEOUT, "the failure is detected before the image's interval", || health() == "unhealthy");
 }
 
-#[test]
-fn a_dangling_symlink_can_be_a_mount_target() {
-    let lab = with_images(&[]);
+fn a_dangling_symlink_can_be_a_mount_target(lab: &Lab) {
     let folder = lab.files().join("here/linked");
     fs::create_dir_all(&folder).unwrap();
     fs::write(lab.files().join("here/zone"), "UTC\n").unwrap();
     fs::write(folder.join("Dockerfile"), "FROM tiny\nRUN ln -s /nowhere/zone /etc/localtime; ln -s /nowhere /link\n").unwrap();
-    shell(&lab, "docker build -t linked linked").run().assert_code(0);
+    shell(lab, "docker build -t linked linked").run().assert_code(0);
     let flags = "-v ./zone:/etc/localtime:ro -v data:/link/data";
-    let out = shell(&lab, &format!("docker run --rm {flags} linked sh -c 'touch /nowhere/data/x; cat /etc/localtime'")).run();
+    let out = shell(lab, &format!("docker run --rm {flags} linked sh -c 'touch /nowhere/data/x; cat /etc/localtime'")).run();
     assert_eq!(out.assert_code(0).stdout, "UTC\n");
-    let refused = shell(&lab, "docker run --rm -w /link/new linked pwd").run().assert_code(125).stderr;
+    let refused = shell(lab, "docker run --rm -w /link/new linked pwd").run().assert_code(125).stderr;
     assert!(refused.contains("/link is a symbolic link whose target does not exist"), "{refused}");
 }

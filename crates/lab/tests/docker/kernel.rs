@@ -27,11 +27,26 @@ fn disk(lab: &Lab) -> PathBuf {
 }
 
 #[test]
-fn limits_reach_the_kernel() {
-    let lab = with_images(&[]);
+fn flags_reach_the_kernel_the_logs_and_the_registry() {
+    lab::share!(
+        with_images(&["web:1", "web:2", "website:1"]),
+        [
+            limits_reach_the_kernel,
+            disk_io_is_throttled_and_device_rules_apply,
+            gpus_get_what_their_cdi_spec_lists,
+            log_options_apply,
+            exec_can_be_privileged_and_survives_a_detach,
+            sizes_are_reported,
+            build_flags_apply_to_run_steps,
+            all_images_of_a_name_go_to_a_registry_at_once,
+        ]
+    );
+}
+
+fn limits_reach_the_kernel(lab: &Lab) {
     let refused =
-        |flags: &str, code: i32| shell(&lab, &format!("docker run --rm {flags} stand-in true")).run().assert_code(code).stderr;
-    assert_eq!(run_script(&lab, "--cpuset-mems 0", "grep Mems_allowed_list /proc/self/status | cut -f2"), "0");
+        |flags: &str, code: i32| shell(lab, &format!("docker run --rm {flags} stand-in true")).run().assert_code(code).stderr;
+    assert_eq!(run_script(lab, "--cpuset-mems 0", "grep Mems_allowed_list /proc/self/status | cut -f2"), "0");
     let nowhere = refused("--cpuset-mems 900", 125);
     assert!(nowhere.contains("does not have the memory nodes 900"), "{nowhere}");
     if is_v2() {
@@ -39,24 +54,22 @@ fn limits_reach_the_kernel() {
         assert!(refused("-m 32m --oom-kill-disable", 125).contains("leave out --oom-kill-disable"));
     } else {
         let memory = "cat /sys/fs/cgroup/memory/memory.swappiness; head -n 1 /sys/fs/cgroup/memory/memory.oom_control";
-        assert_eq!(run_script(&lab, "-m 32m --memory-swappiness 7 --oom-kill-disable", memory), "7\noom_kill_disable 1");
+        assert_eq!(run_script(lab, "-m 32m --memory-swappiness 7 --oom-kill-disable", memory), "7\noom_kill_disable 1");
     }
     // With the host's cgroup namespace, the container sees the host's whole cgroup tree, and `/proc/self/cgroup` gives its own
     // path in that tree.
     let group = "own=$(grep -E \"pids|^0::\" /proc/self/cgroup | head -n 1 | sed \"s/.*://\"); echo ${own##*/}; \
                  cat /sys/fs/cgroup/pids$own/pids.max /sys/fs/cgroup$own/pids.max 2>/dev/null; true";
-    assert_eq!(run_script(&lab, "--pids-limit 77", group), "77", "its own group is all it sees");
-    assert_eq!(run_script(&lab, "--pids-limit 77 --cgroupns host", group), "main\n77");
+    assert_eq!(run_script(lab, "--pids-limit 77", group), "77", "its own group is all it sees");
+    assert_eq!(run_script(lab, "--pids-limit 77 --cgroupns host", group), "main\n77");
 }
 
-#[test]
-fn disk_io_is_throttled_and_device_rules_apply() {
-    let lab = with_images(&[]);
-    let disk = disk(&lab);
+fn disk_io_is_throttled_and_device_rules_apply(lab: &Lab) {
+    let disk = disk(lab);
     let write = "dd if=/dev/zero of=/x bs=512k count=6 oflag=direct 2>/dev/null && echo written";
     let took = |flags: &str| {
         let begun = base::env::instant();
-        assert_eq!(run_script(&lab, flags, write), "written");
+        assert_eq!(run_script(lab, flags, write), "written");
         begun.elapsed()
     };
     let free = took("");
@@ -65,11 +78,11 @@ fn disk_io_is_throttled_and_device_rules_apply() {
     // The kernel may split each write into several operations.
     let counted = took(&format!("--device-write-iops {}:60 --device-read-iops {0}:1000", disk.display()));
     assert!(counted > free, "60 writes a second took {counted:?}, and {free:?} without a limit");
-    let no_disk = shell(&lab, "docker run --rm --device-read-bps /dev/null:1mb stand-in true").run().assert_code(125).stderr;
+    let no_disk = shell(lab, "docker run --rm --device-read-bps /dev/null:1mb stand-in true").run().assert_code(125).stderr;
     assert!(no_disk.contains("/dev/null is not a disk"), "{no_disk}");
     // Only some I/O schedulers support weights. With the others, the container must fail with an error instead of running without
     // its weight.
-    let weighed = shell(&lab, &format!("docker run --rm --blkio-weight-device {}:200 stand-in true", disk.display())).run();
+    let weighed = shell(lab, &format!("docker run --rm --blkio-weight-device {}:200 stand-in true", disk.display())).run();
     let scheduler = fs::read_to_string(Path::new("/sys/block").join(disk.file_name().unwrap()).join("queue/scheduler")).unwrap();
     if scheduler.contains("[bfq]") {
         weighed.assert_code(0);
@@ -81,8 +94,8 @@ fn disk_io_is_throttled_and_device_rules_apply() {
     let fuse = fs::metadata("/dev/fuse").unwrap().rdev();
     let (major, minor) = (major(fuse), minor(fuse));
     let open = format!("mknod /dev/mine c {major} {minor} 2>/dev/null && : < /dev/mine && echo open || echo no");
-    assert_eq!(run_script(&lab, &format!("--device-cgroup-rule \"c {major}:* rmw\""), &open), "open");
-    assert_eq!(run_script(&lab, "", &open), "no");
+    assert_eq!(run_script(lab, &format!("--device-cgroup-rule \"c {major}:* rmw\""), &open), "open");
+    assert_eq!(run_script(lab, "", &open), "no");
 }
 
 /// A CDI specification like those that GPU vendors' tools generate. `/dev/fuse` stands in for the card.
@@ -102,45 +115,39 @@ devices:
     - { path: /dev/card0, hostPath: /dev/fuse }
 "#;
 
-#[test]
-fn gpus_get_what_their_cdi_spec_lists() {
-    let lab = with_images(&[]);
-    let none = shell(&lab, "docker run --rm --gpus all stand-in true").run().assert_code(125).stderr;
+fn gpus_get_what_their_cdi_spec_lists(lab: &Lab) {
+    let none = shell(lab, "docker run --rm --gpus all stand-in true").run().assert_code(125).stderr;
     assert!(none.contains("no description of gpu in /etc/cdi"), "{none}");
     let write = lab.exec_on("s1", &["sh", "-c", "mkdir -p /run/cdi && cat > /run/cdi/card.yaml"]);
     write.stdin(CDI_SPEC).run().assert_code(0);
     let seen = "echo $CARDS; ls /driver; : < /dev/card0 && echo open";
     for flags in ["--gpus all", "--gpus \"device=0\"", "--device example.com/gpu=0"] {
-        assert_eq!(run_script(&lab, flags, seen), "described\ncard.yaml\nopen", "{flags}");
+        assert_eq!(run_script(lab, flags, seen), "described\ncard.yaml\nopen", "{flags}");
     }
     lab.exec_on("s1", &["ls", "/run/hooked"]).run().assert_code(0);
-    let other = shell(&lab, "docker run --rm --gpus device=7 stand-in true").run().assert_code(125).stderr;
+    let other = shell(lab, "docker run --rm --gpus device=7 stand-in true").run().assert_code(125).stderr;
     assert!(other.contains("no gpu called 7: there are 0"), "{other}");
 }
 
-#[test]
-fn log_options_apply() {
-    let lab = with_images(&[]);
-    let ok = |line: &str| shell(&lab, line).run().assert_code(0).stdout.trim().to_owned();
+fn log_options_apply(lab: &Lab) {
+    let ok = |line: &str| shell(lab, line).run().assert_code(0).stdout.trim().to_owned();
     let many = "i=0; while [ $i -lt 200 ]; do echo number $i; i=$((i+1)); done";
     ok(&format!("docker run --name few --log-opt max-size=1k --log-opt max-file=2 stand-in sh -c '{many}'"));
     let few = ok("docker logs few");
     assert!(few.lines().count() < 60 && few.ends_with("number 199"), "{few}");
     assert_eq!(ok("docker inspect -f '{{.HostConfig.LogConfig.Type}}' few"), "json-file");
     assert_eq!(ok("docker run --name none --log-driver none stand-in echo heard"), "heard");
-    let none = shell(&lab, "docker logs none").run().assert_code(4).stderr;
+    let none = shell(lab, "docker logs none").run().assert_code(4).stderr;
     assert!(none.contains("no log of none is kept"), "{none}");
-    let elsewhere = shell(&lab, "docker run --log-driver syslog stand-in true").run().assert_code(2).stderr;
+    let elsewhere = shell(lab, "docker run --log-driver syslog stand-in true").run().assert_code(2).stderr;
     assert!(elsewhere.contains("--log-driver: logs are not sent to \"syslog\""), "{elsewhere}");
-    let volumes = shell(&lab, "docker run --volume-driver nfs stand-in true").run().assert_code(2).stderr;
+    let volumes = shell(lab, "docker run --volume-driver nfs stand-in true").run().assert_code(2).stderr;
     assert!(volumes.contains("there is no volume driver \"nfs\""), "{volumes}");
     ok("docker run --rm --runtime runc --volume-driver local --isolation default stand-in true");
 }
 
-#[test]
-fn exec_can_be_privileged_and_survives_a_detach() {
-    let lab = with_images(&[]);
-    let ok = |line: &str| shell(&lab, line).run().assert_code(0).stdout.trim().to_owned();
+fn exec_can_be_privileged_and_survives_a_detach(lab: &Lab) {
+    let ok = |line: &str| shell(lab, line).run().assert_code(0).stdout.trim().to_owned();
     ok("docker run -d --name web stand-in");
     let held = "grep CapEff /proc/self/status | cut -f2";
     assert_eq!(ok(&format!("docker exec web sh -c '{held}'")), "00000000a80425fb");
@@ -149,18 +156,16 @@ fn exec_can_be_privileged_and_survives_a_detach() {
 
     let script = "echo up; for i in 1 2 3 4 5 6 7 8 9 10; do sleep 0.2; echo $i; done; touch /gone-on";
     let line = format!("docker exec -it --detach-keys a,b web sh -c '{script}'");
-    let mut terminal = shell(&lab, &line).on_terminal(SIZE);
+    let mut terminal = shell(lab, &line).on_terminal(SIZE);
     terminal.wait_for("up");
     terminal.send_keys("ab");
     let said = terminal.wait(0);
     assert!(said.contains("detached from the command, which keeps running in web"), "{said}");
-    eventually(TIMEOUT, "the detached command finished", || shell(&lab, "docker exec web ls /gone-on").run().code == 0);
+    eventually(TIMEOUT, "the detached command finished", || shell(lab, "docker exec web ls /gone-on").run().code == 0);
 }
 
-#[test]
-fn sizes_are_reported() {
-    let lab = with_images(&[]);
-    let ok = |line: &str| shell(&lab, line).run().assert_code(0).stdout.trim().to_owned();
+fn sizes_are_reported(lab: &Lab) {
+    let ok = |line: &str| shell(lab, line).run().assert_code(0).stdout.trim().to_owned();
     ok("docker run --name big stand-in sh -c 'dd if=/dev/zero of=/x bs=1M count=3'");
     ok("docker create --name new stand-in");
     let written: u64 = ok("docker inspect -s -f '{{.SizeRw}}' big").parse().unwrap();
@@ -174,9 +179,7 @@ fn sizes_are_reported() {
     assert!(ok("docker images --tree").contains("└─ linux/"));
 }
 
-#[test]
-fn build_flags_apply_to_run_steps() {
-    let lab = with_images(&[]);
+fn build_flags_apply_to_run_steps(lab: &Lab) {
     let folder = lab.files().join("here/asked");
     fs::create_dir_all(&folder).unwrap();
     let facts = [
@@ -187,9 +190,9 @@ fn build_flags_apply_to_run_steps() {
         "cat /sys/fs/cgroup/memory/memory.limit_in_bytes /sys/fs/cgroup/memory.max 2>/dev/null; true",
     ];
     fs::write(folder.join("Dockerfile"), format!("FROM tiny\nRUN ({}) > /facts\n", facts.join("; "))).unwrap();
-    let build = |flags: &str| shell(&lab, &format!("docker build {flags} -t asked asked")).run();
+    let build = |flags: &str| shell(lab, &format!("docker build {flags} -t asked asked")).run();
     build("--add-host db:10.0.0.7 --ulimit nofile=123 --shm-size 8m --network none --memory 64m --progress plain").assert_code(0);
-    let said = shell(&lab, "docker run --rm asked cat /facts").run().assert_code(0).stdout;
+    let said = shell(lab, "docker run --rm asked cat /facts").run().assert_code(0).stdout;
     assert_eq!(said, "10.0.0.7\tdb\n123\n8\nlo\n67108864\n");
     let other = build("--add-host db:10.0.0.8").assert_code(0).stderr;
     assert!(!other.contains("(cached)"), "another address is another step: {other}");
@@ -197,22 +200,20 @@ fn build_flags_apply_to_run_steps() {
     fs::write(folder.join("Dockerfile"), host).unwrap();
     build("").assert_code(2);
     build("--network host").assert_code(0);
-    let links = shell(&lab, "docker run --rm asked cat /links").run().assert_code(0).stdout;
+    let links = shell(lab, "docker run --rm asked cat /links").run().assert_code(0).stdout;
     assert!(links.contains("roost"), "the server's own links: {links}");
     assert!(build("--memory-swap 1m").assert_code(2).stderr.contains("beside a memory limit"));
 }
 
-#[test]
-fn all_images_of_a_name_go_to_a_registry_at_once() {
-    let lab = with_images(&["web:1", "web:2", "website:1"]);
+fn all_images_of_a_name_go_to_a_registry_at_once(lab: &Lab) {
     let token = lab.ok(&["token", "create", "--registry", "--push"]).text().to_owned();
     let push = "docker push -q --all-tags web 127.0.0.1:7445/people/web --user token";
-    let pushed = shell(&lab, push).stdin(token.clone()).run().assert_code(0).stdout;
+    let pushed = shell(lab, push).stdin(token.clone()).run().assert_code(0).stdout;
     assert_eq!(pushed, "127.0.0.1:7445/people/web:1\n127.0.0.1:7445/people/web:2\n");
-    assert_eq!(shell(&lab, "docker images -q people/web").run().assert_code(0).stdout, "people/web:1\npeople/web:2\n");
+    assert_eq!(shell(lab, "docker images -q people/web").run().assert_code(0).stdout, "people/web:1\npeople/web:2\n");
     let pull = "docker pull -q -a 127.0.0.1:7445/people/web --user token";
-    assert_eq!(shell(&lab, pull).stdin(token).run().assert_code(0).stdout, pushed, "and back");
-    shell(&lab, "docker push --all-tags nothing").run().assert_code(3);
-    shell(&lab, "docker pull -a 127.0.0.1:7445/people/web:1").run().assert_code(2);
-    shell(&lab, "docker push --all-tags web:1").run().assert_code(2);
+    assert_eq!(shell(lab, pull).stdin(token).run().assert_code(0).stdout, pushed, "and back");
+    shell(lab, "docker push --all-tags nothing").run().assert_code(3);
+    shell(lab, "docker pull -a 127.0.0.1:7445/people/web:1").run().assert_code(2);
+    shell(lab, "docker push --all-tags web:1").run().assert_code(2);
 }
