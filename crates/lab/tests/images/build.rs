@@ -185,7 +185,9 @@ fn files_are_copied_as_docker_copies_them() {
          COPY --from=made /m/up/etc/passwd /through\nCOPY --exclude=sub dir /without\nCOPY --parents dir/sub/y /kept/\n",
     );
     folder.build(&lab, &[]);
-    let stat = |path: &str| run_in(&lab, "copies", &["/bin/busybox", "stat", "-c", "%a %u:%g %F %s", path]);
+    lab.ok(&["run", "-d", "--name", "copy", "copies", "/bin/sleep", "600"]);
+    let inside = |words: &[&str]| lab.ok(&[&["exec", "copy", "--"], words].concat()).stdout;
+    let stat = |path: &str| inside(&["/bin/busybox", "stat", "-c", "%a %u:%g %F %s", path]);
     for (path, wanted) in [
         ("/all/a.txt", "4755 0:0 regular file 1"),
         ("/one", "4755 0:0 regular file 1"),
@@ -206,19 +208,15 @@ fn files_are_copied_as_docker_copies_them() {
         let said = if said.contains("directory") { said.rsplit_once(' ').unwrap().0 } else { said };
         assert_eq!(said, wanted, "{path}");
     }
-    let links = run_in(
-        &lab,
-        "copies",
-        &["/bin/sh", "-c", "for f in /new/link /copied/up /unpacked/in/out; do busybox readlink $f; done"],
-    );
+    let links = inside(&["/bin/sh", "-c", "for f in /new/link /copied/up /unpacked/in/out; do busybox readlink $f; done"]);
     assert_eq!(links, "/etc/passwd\n/\n/etc\n");
-    let inodes = run_in(&lab, "copies", &["/bin/busybox", "stat", "-c", "%h", "/new/x"]);
+    let inodes = inside(&["/bin/busybox", "stat", "-c", "%h", "/new/x"]);
     assert_eq!(inodes.trim(), "2", "hard links stay");
-    let absent = run_in(&lab, "copies", &["/bin/sh", "-c", "ls /all /without; test ! -e /secret; test -f /packed.tar"]);
+    let absent = inside(&["/bin/sh", "-c", "ls /all /without; test ! -e /secret; test -f /packed.tar"]);
     assert!(!absent.contains("log") && !absent.contains("sub"), "{absent}");
-    let sizes = run_in(&lab, "copies", &["/bin/busybox", "du", "-k", "/sparse"]);
+    let sizes = inside(&["/bin/busybox", "du", "-k", "/sparse"]);
     assert!(sizes.split_whitespace().next().unwrap().parse::<u32>().unwrap() < 1024, "holes stay holes: {sizes}");
-    assert_eq!(run_in(&lab, "copies", &["/bin/busybox", "head", "-n", "1", "/through"]), "root:x:0:0::/:/bin/sh\n");
+    assert_eq!(inside(&["/bin/busybox", "head", "-n", "1", "/through"]), "root:x:0:0::/:/bin/sh\n");
 }
 
 #[test]

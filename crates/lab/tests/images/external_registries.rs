@@ -9,6 +9,8 @@ use std::{fs, process::Command, time::Duration};
 /// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(60);
 const ADDRESS: &str = "10.200.0.254:5000";
+/// An address of the same host on which nothing listens.
+const UNUSED_ADDRESS: &str = "10.200.0.254:5001";
 
 /// Starts Debian's registry outside the cluster. `tls` is added to the `http` section of its configuration.
 fn start_registry(lab: &Lab, tls: &str) -> Background {
@@ -78,24 +80,28 @@ fn a_command_that_gives_up_during_its_pull_creates_nothing() {
 }
 
 /// Builds a `roost get` command for a custom app that is available both as a registry image and as packages. An overlay on `/etc`
-/// supplies the app's catalogue file.
-fn get_command(lab: &Lab) -> TestCommand {
+/// supplies the app's catalogue file, which names an image in the registry at `address`.
+fn get_command(lab: &Lab, name: &str, address: &str) -> TestCommand {
     let app = format!(
-        "title = \"T\"\nsummary = \"S\"\ncategory = \"C\"\nhome = \"https://example.org\"\nlicence = \"MIT\"\nimage = \"{ADDRESS}/app:1\"\n\
+        "title = \"T\"\nsummary = \"S\"\ncategory = \"C\"\nhome = \"https://example.org\"\nlicence = \"MIT\"\nimage = \"{address}/app:1\"\n\
          ports = [\"80\"]\nknown = \"k\"\n[packages]\ninstall = [\"busybox\"]\ncommand = [\"/bin/sleep\", \"600\"]\n"
     );
-    let (upper, work) = (lab.files().join("etc"), lab.files().join("work"));
+    let (upper, work) = (lab.files().join(format!("{name}-etc")), lab.files().join(format!("{name}-work")));
     fs::create_dir_all(upper.join("roost/apps")).and_then(|()| fs::create_dir_all(&work)).unwrap();
-    fs::write(upper.join("roost/apps/own.toml"), app).unwrap();
+    fs::write(upper.join(format!("roost/apps/{name}.toml")), app).unwrap();
     let mount = format!("mount -t overlay apps -o lowerdir=/etc,upperdir={},workdir={} /etc", upper.display(), work.display());
     let mut command = Command::new("unshare");
-    command.args(["--mount", "sh", "-c", &format!("{mount} && exec \"$@\""), "sh"]).arg(binary()).args(["get", "own"]);
+    command.args(["--mount", "sh", "-c", &format!("{mount} && exec \"$@\""), "sh"]).arg(binary()).args(["get", name]);
     TestCommand::new(command).env("ROOST_SOCKET", &lab.socket("s1").display().to_string()).timeout(TIMEOUT)
 }
 
 #[test]
 fn get_waits_for_a_registry_that_is_down_and_does_not_switch_to_packages() {
     let lab = Lab::with_tiny(1);
+    // This registry never starts. The command gives up while the rest of the test runs.
+    lab.ok(&["registry", "add", UNUSED_ADDRESS, "--insecure"]);
+    let failing = get_command(&lab, "lost", UNUSED_ADDRESS).start();
+
     let (image, context) = (format!("{ADDRESS}/app:1"), lab.files().join("context"));
     fs::create_dir(&context).unwrap();
     fs::write(context.join("Dockerfile"), "FROM tiny\nCMD [\"/bin/httpd\", \"-f\"]\n").unwrap();
@@ -105,14 +111,14 @@ fn get_waits_for_a_registry_that_is_down_and_does_not_switch_to_packages() {
     lab.ok(&["image", "push", "app", &image]);
     drop(running);
 
-    let failed = get_command(&lab).run().assert_code(1);
-    assert!(failed.stderr.contains("connection refused") && failed.stderr.contains("add --from packages"), "{failed}");
-    assert!(!failed.stderr.contains("cannot be pulled"), "{failed}");
-
-    let getting = get_command(&lab).start();
+    let getting = get_command(&lab, "own", ADDRESS).start();
     // Keep the registry down during the first pull attempts.
     std::thread::sleep(Duration::from_secs(2));
     let _registry = start_registry(&lab, "");
     getting.wait(TIMEOUT).assert_code(0);
     assert_eq!(lab.json(&["image", "show", &image])["digest"], lab.json(&["image", "show", "app"])["digest"]);
+
+    let failed = failing.wait(TIMEOUT).assert_code(1);
+    assert!(failed.stderr.contains("connection refused") && failed.stderr.contains("add --from packages"), "{failed}");
+    assert!(!failed.stderr.contains("cannot be pulled"), "{failed}");
 }

@@ -600,7 +600,7 @@ fn prune_keeps_images_that_are_in_use() {
         fixture.push(&layout, &format!("{name}:1"));
     }
     fixture.lab.ok(&["addjob", "one:1", "1", "--name", "job", "--stop-timeout", "0"]);
-    fixture.lab.ok(&["upgradejob", "job", "--image", "two:1"]);
+    fixture.lab.ok(&["upgradejob", "job", "--image", "two:1", "--monitor", "0"]);
     fixture.lab.ok(&["run", "-d", "s2:c1", "three:1"]);
     assert_eq!(read_marker(&fixture.lab, "job/1"), "two\n");
     assert_eq!(fixture.lab.roost(&["image", "prune", "--all", "--dry-run"]).code, 2);

@@ -9,7 +9,7 @@ use std::{
 
 /// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(20);
-/// The size of the layer that the test images share. It far exceeds all other network traffic during a test.
+/// The size of the layer that large test images share. It far exceeds all other network traffic during a test.
 const SHARED_LAYER_BYTES: usize = 8 << 20;
 
 /// Runs a program on the host and asserts that it exits with 0.
@@ -31,10 +31,19 @@ struct Layouts {
 }
 
 impl Layouts {
-    /// Creates the shared layer, which holds BusyBox and a large file of random bytes.
+    /// Creates the shared layer, which holds BusyBox.
     fn new(folder: &Path) -> Self {
+        Self::with_shared(folder, RootFs::tiny())
+    }
+
+    /// Like [`Self::new`], with a large file of random bytes in the shared layer.
+    fn large(folder: &Path) -> Self {
+        Self::with_shared(folder, RootFs::tiny().file("shared", random_bytes(SHARED_LAYER_BYTES)))
+    }
+
+    fn with_shared(folder: &Path, shared: RootFs) -> Self {
         let layouts = Self { dir: folder.to_owned() };
-        RootFs::tiny().file("shared", random_bytes(SHARED_LAYER_BYTES)).write(&layouts.file("shared.tar"));
+        shared.write(&layouts.file("shared.tar"));
         run_tool(&["umoci", "init", "--layout", &layouts.path("all")]);
         run_tool(&["umoci", "new", "--image", &layouts.image("shared")]);
         run_tool(&["umoci", "raw", "add-layer", "--image", &layouts.image("shared"), &layouts.path("shared.tar")]);
@@ -168,7 +177,7 @@ fn received_bytes(lab: &Lab, server: &str) -> usize {
 #[test]
 fn another_server_fetches_only_missing_layers() {
     let lab = Lab::up(2);
-    let layouts = Layouts::new(lab.files());
+    let layouts = Layouts::large(lab.files());
     layouts.add("first").add("second");
     // Background replication copies the image to s2 while the container also needs it there. Each layer must still be transferred
     // only once.
@@ -232,14 +241,14 @@ fn a_missing_image_is_pulled_before_it_runs() {
     lab.ok(&["image", "delete", &web]);
     lab.ok(&["addjob", &web, "2", "--name", "web", "-s", "spread", "--stop-timeout", "0"]);
     assert_eq!((read_marker(&lab, "web/1"), read_marker(&lab, "web/2")), ("web\n".to_owned(), "web\n".to_owned()));
-    lab.ok(&["upgradejob", "web", "--image", &newer]);
+    lab.ok(&["upgradejob", "web", "--image", &newer, "--monitor", "0"]);
     assert_eq!((read_marker(&lab, "web/1"), read_marker(&lab, "web/2")), ("newer\n".to_owned(), "newer\n".to_owned()));
 }
 
 #[test]
 fn a_pull_fails_cleanly_on_a_full_disk() {
     let lab = Lab::up(2);
-    let layouts = Layouts::new(lab.files());
+    let layouts = Layouts::large(lab.files());
     layouts.add("web");
     let registry = Registry::start(&lab, OUTSIDE, "10.200.0.254:5000");
     let image = registry.push(&lab, (OUTSIDE, &layouts.image("web")), "web:1");
@@ -260,7 +269,7 @@ fn a_pull_fails_cleanly_on_a_full_disk() {
 #[test]
 fn only_an_unused_image_is_deleted_and_from_every_server() {
     let lab = Lab::up(2);
-    let layouts = Layouts::new(lab.files());
+    let layouts = Layouts::large(lab.files());
     layouts.add("web");
     lab.ok(&["image", "import", &layouts.oci_archive("web"), "--name", "web"]);
     lab.ok(&["run", "-d", "s2:c1", "web"]);
