@@ -1,7 +1,10 @@
 //! Runs several short checks on one cluster, which saves starting and removing a cluster for each.
 
 use crate::{Lab, eventually};
+use api::{path, resource::Kind};
 use std::{
+    io::{Read as _, Write as _},
+    os::unix::net::UnixStream,
     panic::{AssertUnwindSafe, catch_unwind},
     time::Duration,
 };
@@ -43,13 +46,18 @@ impl Lab {
     }
 
     fn remove_workloads(&self) {
-        for kind in ["webserver", "db"] {
-            self.ok(&[kind, "list", "-q"]).stdout.lines().for_each(|name| drop(self.ok(&[kind, "delete", name])));
+        for (kind, noun) in [(Kind::Webserver, "webserver"), (Kind::Db, "db")] {
+            if !self.is_empty_list(&path::resources(kind)) {
+                self.ok(&[noun, "list", "-q"]).stdout.lines().for_each(|name| drop(self.ok(&[noun, "delete", name])));
+            }
         }
-        for job in self.ok(&["job", "list", "-q"]).stdout.lines() {
-            self.ok(&["job", "delete", "--detach", job]);
+        if !self.is_empty_list(path::JOBS) {
+            self.ok(&["job", "list", "-q"]).stdout.lines().for_each(|job| drop(self.ok(&["job", "delete", "--detach", job])));
         }
         eventually(CLEAN_UP_TIMEOUT, "the containers of the last check are removed", || {
+            if self.is_empty_list(path::CONTAINERS) {
+                return true;
+            }
             let left = self.containers();
             // The exit codes are not checked, because a container may be going away by itself. A job's instance is killed, so that
             // its stop timeout does not run out.
@@ -59,9 +67,24 @@ impl Lab {
             left.is_empty()
         });
         eventually(CLEAN_UP_TIMEOUT, "the volumes of the last check are removed", || {
+            if self.is_empty_list(path::VOLUMES) {
+                return true;
+            }
             let left = self.ok(&["volume", "list", "-q"]).stdout;
             left.lines().for_each(|name| drop(self.roost(&["volume", "delete", name])));
             left.is_empty()
         });
+    }
+
+    /// Whether the API answers with an empty list. A request is much cheaper than a command, which the caller runs in any other
+    /// case and which reports errors.
+    fn is_empty_list(&self, path: &str) -> bool {
+        let get = || {
+            let (mut stream, mut response) = (UnixStream::connect(self.socket("s1"))?, String::new());
+            stream.set_read_timeout(Some(CLEAN_UP_TIMEOUT))?;
+            stream.write_all(format!("GET {path} HTTP/1.0\r\nHost: roost\r\n\r\n").as_bytes())?;
+            stream.read_to_string(&mut response).map(|_| response)
+        };
+        get().is_ok_and(|response| response.trim_end().ends_with("\r\n\r\n[]"))
     }
 }
