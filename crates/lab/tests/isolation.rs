@@ -6,7 +6,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
 
 use lab::{
-    Lab, Output, RootFs, Vm, eventually, eventually_some,
+    Lab, Output, RootFs, Vm, eventually, eventually_some, in_parallel,
     network::frames::{Link, Station, arp, frame, icmpv6, ipv4},
 };
 use std::{net::Ipv4Addr, sync::OnceLock, time::Duration};
@@ -223,12 +223,12 @@ fn the_control_plane_is_out_of_reach() {
     };
     let underlay = ["10.200.0.1", "10.200.0.2"];
     let gateways = ["10.0.1.1", "10.0.2.1", "10.0.1.0", "10.0.2.0"];
-    for from in ["on-s1", "on-s2"] {
+    in_parallel(["on-s1", "on-s2"], |from| {
         // As a control, check that published ports are reachable with the same probe.
         eventually(TIMEOUT, "published ports are reached", || reached(from, &underlay, "8080").len() == underlay.len());
         let none: [String; 0] = [];
         assert_eq!(reached(from, &[&underlay[..], &gateways[..]].concat(), "7443 7444"), none, "from {from}");
-    }
+    });
     // Servers can still reach each other's control plane ports.
     let server =
         lab.exec_on("s2", &["curl", "-sk", "--max-time", "5", "https://10.200.0.1:7443/v1/version"]).run().assert_code(0);

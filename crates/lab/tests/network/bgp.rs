@@ -1,7 +1,7 @@
 //! Tests BGP networks: an external router learns the routes to their containers, and BIRD is restarted if it is killed.
 
 use crate::custom_networks::{assert_connected, members, run_httpd};
-use lab::{Background, Lab, OUTSIDE, eventually};
+use lab::{Background, Lab, OUTSIDE, eventually, in_parallel};
 use std::{net::Ipv4Addr, time::Duration};
 
 /// A generous timeout for any step on a loaded machine.
@@ -58,9 +58,9 @@ fn an_external_router_reaches_only_the_networks_that_peer_with_it() {
     // Containers in other networks cannot bypass isolation through the router or the server's own address.
     let other = address("open2");
     run_httpd(&lab, "s1:alone", &[]);
-    for from in ["alone", "shut1"] {
+    in_parallel(["alone", "shut1"], |from| {
         assert_ne!(lab.roost(&["exec", from, "ping", "-c", "1", "-W", "1", &other]).code, 0, "{from} reaches open2");
-    }
+    });
     let bird = || lab.processes("s1").into_iter().find(|process| process.argv.first().is_some_and(|name| name == "bird"));
     let former = bird().unwrap();
     former.signal(nix::sys::signal::Signal::SIGKILL);

@@ -1,7 +1,7 @@
 //! Tests networks other than the default one: creating, joining, leaving and deleting them, invalid input, and connectivity after
 //! faults.
 
-use lab::{Lab, eventually};
+use lab::{Lab, eventually, in_parallel};
 use std::time::Duration;
 
 /// A generous timeout for any step on a loaded machine.
@@ -96,7 +96,7 @@ fn networks_are_created_joined_left_and_deleted_while_containers_run() {
     assert!(reaches(&lab, "b", &address(&lab, "c", "home")), "on one server");
     check_invalid_input(&lab);
     lab.ok(&["network", "disconnect", "blue", "c"]);
-    assert!(!reaches(&lab, "c", "10.9.0.50") && !reaches(&lab, "a", "10.9.0.60"));
+    assert_eq!(in_parallel([("c", "10.9.0.50"), ("a", "10.9.0.60")], |(from, to)| reaches(&lab, from, to)), [false; 2]);
     assert_eq!(pids(), before, "no container was restarted");
     let world = lab.roost(&["exec", "b", "ping", "-c", "1", "-W", "2", "10.200.0.1"]);
     assert!(world.code == 0 || world.stderr.contains("permission"), "{world}");

@@ -2,7 +2,7 @@
 //! clients reach the containers.
 
 use crate::custom_networks::run_httpd;
-use lab::{Lab, OUTSIDE, RootFs, eventually, network::frames::Link};
+use lab::{Lab, OUTSIDE, RootFs, eventually, in_parallel, network::frames::Link};
 use std::time::Duration;
 
 /// A generous timeout for any step on a loaded machine.
@@ -49,11 +49,11 @@ fn check_network_type(network: &str) -> [[usize; 3]; 2] {
     let log = lab.roost(&["exec", "one", "ping", "-c", "1", "-W", "2", outside.split_whitespace().next().unwrap()]);
     assert_eq!(log.code, 0, "external hosts are reachable");
     assert_eq!(lab.roost(&["network", "check"]).code, 0);
-    for port in ["7443", "7444"] {
+    in_parallel(["7443", "7444"], |port| {
         let gateway = address.rsplit_once('.').unwrap().0.to_owned() + ".1";
         let tried = lab.roost(&["exec", "one", "--", "/bin/nc", "-w", "1", &gateway, port, "-e", "/bin/true"]);
         assert_ne!(tried.code, 0, "containers reach managers and agents");
-    }
+    });
     lab.sandbox(&["kill", "s2"]).run().assert_code(0);
     lab.sandbox(&["start", "s2"]).run().assert_code(0);
     eventually(TIMEOUT, "they reach each other again", || can_fetch(&lab, "one", "two"));

@@ -2,7 +2,7 @@
 
 use crate::{TIMEOUT, custom_networks::run_httpd};
 use lab::{
-    Lab, OUTSIDE, eventually,
+    Lab, OUTSIDE, eventually, in_parallel,
     network::frames::{Link, frame},
 };
 use std::net::Ipv6Addr;
@@ -44,9 +44,9 @@ fn containers_reach_each_other_on_every_type_and_other_networks_by_rules() {
         let fetch = format!("wget -q -O - http://[{}]/big | wc -c", far(network));
         assert_eq!(lab.ok(&["exec", &one, "sh", "-c", &fetch]).text(), "500000", "{network}");
     }
-    for (from, to) in [("vxlan1", "routed"), ("bgp1", "vxlan"), ("routed1", "wireguard")] {
+    in_parallel([("vxlan1", "routed"), ("bgp1", "vxlan"), ("routed1", "wireguard")], |(from, to)| {
         assert!(!connects(&lab, from, far(to)), "{from} reaches {to}");
-    }
+    });
     lab.ok(&["rule", "add", "allow", "vxlan", "routed", "80"]);
     eventually(TIMEOUT, "the port is open", || connects(&lab, "vxlan1", far("routed")));
     assert!(!pings(&lab, "vxlan1", far("routed")) && !connects(&lab, "routed1", far("vxlan")), "more than the rule allows");
@@ -71,7 +71,11 @@ fn the_default_network_can_have_ipv6() {
     lab.ok(&["network", "add", "blue", "--ipv6"]);
     run_httpd(&lab, "s2:other", &["--network", "blue"]);
     let (one, other) = (address(&lab, "one", "default"), address(&lab, "other", "blue"));
-    assert!(!connects(&lab, "far", other) && !connects(&lab, "other", one), "without a rule");
+    assert_eq!(
+        in_parallel([("far", other), ("other", one)], |(from, to)| connects(&lab, from, to)),
+        [false; 2],
+        "without a rule"
+    );
     lab.ok(&["rule", "add", "allow", "default", "blue"]);
     eventually(TIMEOUT, "the rule takes effect", || connects(&lab, "one", other));
     assert!(!connects(&lab, "other", one), "against the rule");

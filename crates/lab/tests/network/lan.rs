@@ -9,7 +9,7 @@ use crate::{
 use lab::{
     Lab, OUTSIDE,
     command_line::words,
-    eventually,
+    eventually, in_parallel,
     network::frames::{Link, Station, arp, frame, ipv4},
 };
 
@@ -36,9 +36,9 @@ fn containers_are_on_the_lan_of_the_interface_that_the_cluster_uses() {
         assert!(reaches(&lab, from, to), "{from} does not reach {to}");
     }
     shell(&lab, "s2", "curl -sm 5 --noproxy '*' http://10.200.0.77/");
-    for server in ["10.200.0.1", "10.200.0.2"] {
+    in_parallel(["10.200.0.1", "10.200.0.2"], |server| {
         assert_ne!(lab.roost(&["exec", "a", "nc", "-w", "1", server, "7444", "-e", "/bin/true"]).code, 0, "it reaches an agent");
-    }
+    });
     lab.ok(&words("network check a b"));
     assert_eq!(own(), before);
     a_container_cannot_spoof_a_server(&lab);

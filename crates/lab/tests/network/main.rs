@@ -17,7 +17,7 @@ mod port_ranges;
 mod rules;
 mod static_address;
 
-use lab::{Client, Lab, OUTSIDE, eventually};
+use lab::{Client, Lab, OUTSIDE, eventually, in_parallel};
 use std::{
     net::{Ipv4Addr, SocketAddr},
     time::Duration,
@@ -86,15 +86,15 @@ fn a_neighbour_with_routes_reaches_only_what_is_published() {
     let outside = |script: &str| lab.exec_on(OUTSIDE, &["sh", "-ec", script]).run();
     outside("ip route add 10.0.0.0/16 via 10.200.0.1").assert_code(0);
     outside("curl -m 5 10.200.0.1:8082").assert_code(0);
-    for name in ["near", "far"] {
-        outside(&format!("curl -m 1 {}", lab.container(name).address.unwrap())).assert_code(28);
-    }
-    outside(&format!(
-        "ip address add 10.0.9.9/32 dev ul0; curl -m 1 --interface 10.0.9.9 {}",
-        lab.container("near").address.unwrap()
-    ))
-    .assert_code(28);
-    outside("dig +time=1 +tries=1 @10.0.1.1 near.internal").assert_code(9);
+    let [near, far] = ["near", "far"].map(|name| lab.container(name).address.unwrap());
+    outside("ip address add 10.0.9.9/32 dev ul0").assert_code(0);
+    let probes = [
+        (format!("curl -m 1 {near}"), 28),
+        (format!("curl -m 1 {far}"), 28),
+        (format!("curl -m 1 --interface 10.0.9.9 {near}"), 28),
+        ("dig +time=1 +tries=1 @10.0.1.1 near.internal".to_owned(), 9),
+    ];
+    in_parallel(probes, |(probe, code)| outside(&probe).assert_code(code));
     let loopback = "ip link set lo down; ip address flush lo; echo 1 >/proc/sys/net/ipv4/conf/all/route_localnet; \
                     ip route add 127.0.0.1 via 10.200.0.1; curl -m 1 127.0.0.1:8081";
     outside(loopback).assert_code(28);

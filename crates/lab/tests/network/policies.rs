@@ -1,7 +1,7 @@
 //! Tests that policies limit connections on one server, between servers and through a virtual address.
 
 use super::{TIMEOUT, run_httpd};
-use lab::{Lab, command_line, eventually};
+use lab::{Lab, command_line, eventually, in_parallel};
 
 #[test]
 fn a_policy_admits_only_its_peers() {
@@ -18,13 +18,11 @@ fn a_policy_admits_only_its_peers() {
         "for to in {address} db.default.svc.cluster.local:81; do wget -qO- http://$to/ & p=\"$p $!\"; done; sleep 1; kill $p; true"
     );
     let answers = |from: &str| lab.ok(&["exec", from, "--", "/bin/sh", "-c", &script]).stdout.matches("tiny").count();
-    for peer in ["near", "far", "db"] {
-        eventually(TIMEOUT, "both answers for a peer", || answers(peer) == 2);
-    }
+    in_parallel(["near", "far", "db"], |peer| eventually(TIMEOUT, "both answers for a peer", || answers(peer) == 2));
     assert_eq!(answers("other"), 0);
 
     ok("policy add closed --select app=web --egress");
-    eventually(TIMEOUT, "no outgoing connections", || answers("near") + answers("far") == 0);
+    eventually(TIMEOUT, "no outgoing connections", || in_parallel(["near", "far"], answers) == [0, 0]);
     ok("policy delete db closed");
     eventually(TIMEOUT, "the removal of the rules", || {
         !lab.exec_on("s1", &["nft", "list", "tables"]).run().stdout.contains("roost-projects")

@@ -1,7 +1,7 @@
 //! Tests rules between networks, for each pair of network types, on one server and across two.
 
 use crate::custom_networks::run_httpd;
-use lab::{Lab, eventually};
+use lab::{Lab, eventually, in_parallel};
 use std::time::Duration;
 
 /// A generous timeout for any step on a loaded machine.
@@ -41,9 +41,9 @@ fn only_allowed_networks_connect_on_any_server() {
     let lab = cluster(&networks);
     let far = |to: &str| address(&lab, &format!("{to}2"));
     let pairs = || networks.iter().flat_map(|from| networks.iter().filter(move |to| *to != from).map(move |to| (*from, *to)));
-    for (from, to) in pairs() {
+    in_parallel(pairs(), |(from, to)| {
         assert!(!pings(&lab, &format!("{from}1"), &far(to)), "{from} reaches {to} without a rule");
-    }
+    });
     for (from, to) in pairs().filter(|(from, to)| from < to) {
         lab.ok(&["rule", "add", "allow", from, to]);
     }
@@ -54,8 +54,10 @@ fn only_allowed_networks_connect_on_any_server() {
                 pings(&lab, &client, &server) && connects(&lab, &client, &server, "80")
             });
         }
-        assert!(!connects(&lab, &format!("{to}1"), &far(from), "80"), "{to} connects to {from}, which no rule allows");
     }
+    in_parallel(pairs().filter(|(from, to)| from < to), |(from, to)| {
+        assert!(!connects(&lab, &format!("{to}1"), &far(from), "80"), "{to} connects to {from}, which no rule allows");
+    });
 }
 
 #[test]

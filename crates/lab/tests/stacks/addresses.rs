@@ -1,6 +1,6 @@
 //! Tests that a program which has resolved a service's name once keeps reaching that service.
 
-use lab::{Lab, Output, eventually};
+use lab::{Lab, Output, eventually, in_parallel};
 use std::{fs, time::Duration};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -84,7 +84,7 @@ fn projects_and_internal_networks_are_isolated_on_every_server() {
     ] {
         eventually(TIMEOUT, &format!("{client} reaches {host}"), || fetch(client, host).trim() == answer);
     }
-    for (client, host) in [("blog-near/1", &own), ("blog-far/1", &own), ("blog-closed/1", &published)] {
+    in_parallel([("blog-near/1", &own), ("blog-far/1", &own), ("blog-closed/1", &published)], |(client, host)| {
         assert_eq!(fetch(client, host), "", "{client} reaches {host}");
-    }
+    });
 }
