@@ -82,6 +82,7 @@ fn the_exit_code_is_recorded_when_run_returns(lab: &Lab) {
 #[test]
 fn exec_passes_everything_through() {
     let lab = Lab::with_tiny(3);
+    let much = (0..1_000_000_u32).map(|n| format!("{n}\n")).collect::<String>().into_bytes();
     for (here, there) in PAIRS {
         let name = format!("c-{there}");
         lab.ok(&["run", "-d", &format!("{there}:{name}"), "tiny", "--", "/bin/sleep", "600"]);
@@ -98,7 +99,6 @@ fn exec_passes_everything_through() {
             .run()
             .assert_code(0);
         assert_eq!(out.stdout, "1 2\n/www\n1000\n");
-        let much: Vec<u8> = (0..1_000_000_u32).flat_map(|n| format!("{n}\n").into_bytes()).collect();
         let out = exec(&["-i", &name, "--", "/bin/wc", "-c"]).stdin(much.clone()).run().assert_code(0);
         assert_eq!(out.text(), much.len().to_string());
         let out = exec(&["-i", &name, "--", "/bin/cat"]).stdin(much.clone()).run().assert_code(0);
@@ -261,6 +261,7 @@ fn stats_and_top_see_the_whole_cluster(lab: &Lab) {
     assert!(out.stdout.contains("busy") && out.stdout.contains("idle") && out.stdout.contains("64M"), "{out}");
     let out = lab.command_on("s2", &["top"]).run().assert_code(0);
     assert!(out.stdout.lines().nth(1).is_some_and(|line| line.starts_with("busy")), "{out}");
+    lab.ok(&["rm", "-f", "busy"]);
     // The old instance stops slowly, so it overlaps with the new one.
     lab.ok(&["addjob", "tiny", "1", "--name", "web", "--stop-timeout", "5s", "--", "/bin/sleep", "600"]);
     lab.ok(&["upgradejob", "web", "-e", "A=1", "--monitor", "0"]);

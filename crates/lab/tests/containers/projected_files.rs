@@ -1,7 +1,7 @@
 //! Tests configs and secrets: how they are projected into containers as files, and what happens when they change.
 
-use lab::{Lab, command_line::fails, eventually, is_long};
-use std::{collections::BTreeMap, path::Path, time::Duration};
+use lab::{Lab, TestCommand, command_line::fails, eventually, is_long};
+use std::{collections::BTreeMap, process::Command, time::Duration};
 
 /// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -60,7 +60,7 @@ fn a_change_runs_a_command_or_restarts_the_container() {
         lab.ok(&[&words[..], &["/bin/sh", "-c", "cat /etc/app.conf; exec sleep 600"]].concat());
     };
     run("command", &["--on-change", "exec:dd if=/etc/app.conf of=/srv/copy"]);
-    run("restart", &["--on-change", "restart"]);
+    run("restart", &["--on-change", "restart", "--stop-timeout", "0"]);
     run("nothing", &[]);
     run("read-only", &["--read-only", "--tmpfs", "/srv", "--on-change", "exec:/bin/sh /etc/app.conf"]);
     let pids = || ["command", "restart", "nothing"].map(|name| lab.container(name).pid);
@@ -99,28 +99,21 @@ fn a_change_runs_a_command_or_restarts_the_container() {
     eventually(TIMEOUT, "its success", || message().is_empty());
 }
 
-/// Collects the files below a directory that contain `text`.
-fn find_files_containing(folder: &Path, text: &[u8], found: &mut Vec<String>) {
-    for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
-        match entry.file_type() {
-            Ok(kind) if kind.is_dir() => find_files_containing(&entry.path(), text, found),
-            Ok(kind) if kind.is_file() => {
-                let bytes = std::fs::read(entry.path()).unwrap_or_default();
-                if bytes.windows(text.len()).any(|window| window == text) {
-                    found.push(entry.path().display().to_string());
-                }
-            }
-            _ => {}
-        }
-    }
+/// Asserts that no file of any server contains `text`.
+fn assert_in_no_file(lab: &Lab, text: &str) {
+    // The control file shows that the search has worked. The exit code cannot, because files vanish while `grep` runs.
+    let control = lab.files().join("control");
+    std::fs::write(&control, format!("\0{text}\0")).unwrap();
+    let mut grep = Command::new("grep");
+    grep.args(["-rlF", "-D", "skip", "-e", text]).args(lab.servers().iter().map(|server| lab.server_dir(server))).arg(&control);
+    let out = TestCommand::new(grep).env("LC_ALL", "C").run();
+    assert_eq!(out.text(), control.to_str().unwrap(), "{out}");
 }
 
 fn assert_secret_not_leaked(lab: &Lab) {
     let base64 = lab.exec_on("s1", &["sh", "-c", &format!("printf %s {CANARY} | base64")]).run().assert_code(0);
     for text in [CANARY, base64.text().trim_end_matches('=')] {
-        let mut found = Vec::new();
-        lab.servers().iter().for_each(|server| find_files_containing(&lab.server_dir(server), text.as_bytes(), &mut found));
-        assert!(found.is_empty(), "{text} is in {found:?}");
+        assert_in_no_file(lab, text);
         for process in lab.servers().iter().flat_map(|server| lab.processes(server)) {
             let own = |file: &str| std::fs::read(format!("/proc/{}/{file}", process.pid)).unwrap_or_default();
             let seen = [own("environ"), own("cmdline")].concat();

@@ -2,7 +2,7 @@
 //! concurrent streams.
 
 use api::view::InstanceState;
-use lab::{Lab, Output, TestCommand, binary, eventually, is_long};
+use lab::{Lab, Output, TestCommand, binary, eventually, in_parallel, is_long};
 use nix::sys::signal::Signal;
 use std::{
     net::TcpStream,
@@ -32,17 +32,17 @@ fn stalled_readers_lose_nothing_and_closed_readers_end_the_command() {
     run_idle(&lab, "s2:c1");
     let all: String = (1..=600_000).map(|n| format!("{n}\n")).collect();
     std::fs::write(lab.files().join("all"), &all).unwrap();
-    let says = "-- /bin/sh -c 'seq 1 600000; echo END >&2; exit 5'";
-    for words in ["exec c1", "run --rm --server s2 p1 tiny"] {
-        let out =
-            script(&lab, &format!("$ROOST {words} {says} 2>err | (sleep 4; cmp - all) && echo ${{PIPESTATUS[0]}}; cat err"));
-        assert_eq!(out.stdout, "5\nEND\n", "{words}: {out}");
-    }
-    // Repeat with a slow reader on standard error.
-    let says = "-- /bin/sh -c 'seq 1 600000 >&2; echo END; exit 6'";
-    let out =
-        script(&lab, &format!("$ROOST exec c1 {says} 2>&1 >out | (sleep 4; cmp - all) && echo ${{PIPESTATUS[0]}}; cat out"));
-    assert_eq!(out.stdout, "6\nEND\n", "{out}");
+    // The slow reader is on standard output in the first two cases, and on standard error in the third.
+    let cases = [
+        ("exec c1 -- /bin/sh -c 'seq 1 600000; echo END >&2; exit 5' 2>", 5),
+        ("run --rm --server s2 p1 tiny -- /bin/sh -c 'seq 1 600000; echo END >&2; exit 5' 2>", 5),
+        ("exec c1 -- /bin/sh -c 'seq 1 600000 >&2; echo END; exit 6' 2>&1 >", 6),
+    ];
+    in_parallel(cases.into_iter().enumerate(), |(index, (words, code))| {
+        let other = format!("other-stream-{index}");
+        let out = script(&lab, &format!("$ROOST {words}{other} | (sleep 4; cmp - all) && echo ${{PIPESTATUS[0]}}; cat {other}"));
+        assert_eq!(out.stdout, format!("{code}\nEND\n"), "{out}");
+    });
     // A reader that closes the pipe early must end the command.
     let ignores = "-- /bin/sh -c \"trap '' PIPE; while echo y; do :; done 2>/dev/null; exit 9\"";
     for (words, code) in
@@ -181,8 +181,10 @@ fn max_ages(lab: &Lab, work: impl FnOnce()) -> [f64; 2] {
         let looks = scope.spawn(|| {
             let mut most = sample();
             while !done.load(Ordering::Relaxed) {
-                most = std::array::from_fn(|index| f64::max(most[index], sample()[index]));
-                std::thread::sleep(Duration::from_millis(50));
+                let now = sample();
+                most = std::array::from_fn(|index| f64::max(most[index], now[index]));
+                // Only the long form has limits for the ages.
+                std::thread::sleep(Duration::from_millis(if is_long() { 50 } else { 250 }));
             }
             most
         });
