@@ -3,7 +3,12 @@
 use lab::{Lab, Output, TestCommand, binary, command_line::words, eventually};
 use nix::sys::signal::Signal;
 use serde_json::Value;
-use std::{process::Command, time::Duration};
+use std::{
+    io::{self, BufRead as _, BufReader, Read, Write as _},
+    os::unix::net::UnixStream,
+    process::Command,
+    time::Duration,
+};
 
 /// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -104,28 +109,30 @@ fn the_version_the_commit_and_the_format_are_shown() {
     assert!(rows[1].ends_with(&[version, commit.unwrap_or("-"), &format]), "{list}");
 }
 
+/// Sends a request without a body to the API socket. Returns the response's status, and a reader for its body.
+fn request(lab: &Lab, method: &str, path: &str) -> (u16, impl Read + use<>) {
+    let mut stream = UnixStream::connect(lab.socket("s1")).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+    // The body of a response to HTTP/1.0 has no chunks, and ends with the connection.
+    let head = format!("{method} {path} HTTP/1.0\r\nHost: roost\r\nContent-Type: application/json\r\n\r\n");
+    stream.write_all(head.as_bytes()).unwrap();
+    let mut response = BufReader::new(stream);
+    let lines = response.by_ref().lines().map(|line| line.unwrap_or_else(|error| panic!("{method} {path}: {error}")));
+    let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+    (head[0].split(' ').nth(1).unwrap().parse().unwrap(), response)
+}
+
 #[test]
 fn the_api_describes_itself() {
     let lab = Lab::up(1);
-    let socket = lab.socket("s1").display().to_string();
-    let ask = |method: &str, path: &str| {
-        let mut command = Command::new("curl");
-        if path == api::cluster::install::BINARY {
-            // Discard the body: it is the `roost` binary, which contains every API error message and so would match the checks
-            // below.
-            command.args(["-o", "/dev/null"]);
-        }
-        let data = ["--max-time", "5", "-X", method, "-H", "content-type: application/json"];
-        command.args(["-sS", "--unix-socket", &socket, "-w", "\n%{http_code}"]).args(data).arg(format!("http://roost{path}"));
-        let out = TestCommand::new(command).run();
-        // Streaming responses never end, so curl's timeout (exit code 28) is accepted.
-        assert!(matches!(out.code, 0 | 28), "{out}");
-        let (body, status) = out.stdout.rsplit_once('\n').unwrap();
-        (status.parse::<u16>().unwrap(), body.to_owned())
+    // Only the bodies of errors are read, because a stream never ends.
+    let ask = |method: &str, path: &str| match request(&lab, method, path) {
+        (200, _) => (200, String::new()),
+        (status, body) => (status, io::read_to_string(body).unwrap()),
     };
-    let (status, body) = ask("GET", "/v1/openapi.json");
+    let (status, body) = request(&lab, "GET", "/v1/openapi.json");
     assert_eq!(status, 200);
-    let document: Value = serde_json::from_str(&body).unwrap();
+    let document: Value = serde_json::from_str(&io::read_to_string(body).unwrap()).unwrap();
     assert_eq!(document["openapi"], "3.1.0");
     let mut count = 0;
     for (path, methods) in document["paths"].as_object().unwrap() {
