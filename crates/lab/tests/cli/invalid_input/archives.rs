@@ -96,8 +96,10 @@ fn a_full_disk() {
     assert_snapshot!(out.stderr, @"error: no space left on the file system of /var/lib/roost/images");
     assert_eq!((state(&lab), used("s2")), before);
     lab.ok(&["image", "import", &archive, "--name", "big", "--server", "s1"]);
-    let out = lab.fails(&["run", "-d", "--timeout", "20s", "s2:c1", "big", "--", "/bin/sleep", "600"], 6);
-    assert!(out.stderr.contains("\n  so far: ") && out.stderr.contains("no space left"), "{out}");
+    // The command always runs into its timeout. The agent's report may take longer than that on a loaded machine.
+    let out = lab.fails(&["run", "-d", "--timeout", "5s", "s2:c1", "big", "--", "/bin/sleep", "600"], 6);
+    assert!(out.stderr.contains("\n  so far: "), "{out}");
+    eventually(TIMEOUT, "the cause is shown", || lab.container("c1").message.is_some_and(|text| text.contains("no space left")));
     lab.ok(&["rm", "-f", "c1"]);
     // The image works once there is free space. An image copy in progress may keep the tmpfs busy for a moment.
     eventually(TIMEOUT, "the full tmpfs can be unmounted", || lab.exec_on("s2", &["umount", images]).run().code == 0);
