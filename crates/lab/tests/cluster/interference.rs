@@ -1,7 +1,7 @@
 //! Tests outside interference with a server while containers run, such as by firewalls, network services and temporary file
 //! cleaners.
 
-use api::cluster::server::Liveness;
+use api::{cluster::server::Liveness, view::ContainerView};
 use lab::{Client, Lab, Netns, OUTSIDE, eventually};
 use std::{net::SocketAddr, time::Duration};
 
@@ -13,7 +13,7 @@ const REPAIR_TIMEOUT: Duration = Duration::from_secs(10);
 /// The command that runs BusyBox's web server in the foreground.
 const HTTPD: [&str; 6] = ["/bin/httpd", "-f", "-p", "80", "-h", "/www"];
 
-/// Shell commands that damage the network of `s2`. Each exits with 0 only if it had an effect.
+/// Shell commands that damage a server's network. Each exits with 0 only if it had an effect.
 const DAMAGE: [&str; 11] = [
     "nft flush ruleset",
     "nft delete table inet roost",
@@ -28,32 +28,58 @@ const DAMAGE: [&str; 11] = [
     "ip route flush dev roost-vx && ip neighbour flush dev roost-vx nud permanent",
 ];
 
+fn serves_page(from: &Netns, to: SocketAddr) -> bool {
+    from.run(|| Client::get(to)).is_ok_and(|page| page == "tiny\n")
+}
+
+/// A container that serves a page, also on port 8080 of its server.
+struct WebServer {
+    server: &'static str,
+    netns: Netns,
+    /// The container as it was before any damage.
+    view: ContainerView,
+}
+
+impl WebServer {
+    fn start(lab: &Lab, server: &'static str) -> Self {
+        let name = format!("{server}:on-{server}");
+        lab.ok(&[&["run", "-d", "--health-tcp", "80", "-p", "8080:80", &name, "tiny", "--"], &HTTPD[..]].concat());
+        let view = lab.container(&format!("on-{server}"));
+        Self { server, netns: lab.container_netns(server, &HTTPD), view }
+    }
+
+    /// Damages the server's network. Waits until the published port works again, and the container and `peer` reach each other.
+    fn survives(&self, lab: &Lab, peer: &Self, damage: &str) {
+        lab.exec_on(self.server, &["sh", "-c", damage]).run().assert_code(0);
+        for (what, from, to) in [
+            ("the port works", &lab.netns(OUTSIDE), (lab.address(self.server), 8080)),
+            ("others reach it", &peer.netns, (self.view.address.unwrap(), 80)),
+            ("it reaches others", &self.netns, (peer.view.address.unwrap(), 80)),
+        ] {
+            eventually(REPAIR_TIMEOUT, &format!("{}: {what} after: {damage}", self.server), || serves_page(from, to.into()));
+        }
+    }
+}
+
 #[test]
 fn a_damaged_network_is_repaired() {
-    let lab = Lab::with_tiny(2);
-    for (server, port) in [("s1", "8081:80"), ("s2", "8082:80")] {
-        let name = format!("{server}:on-{server}");
-        lab.ok(&[&["run", "-d", "--health-tcp", "80", "-p", port, &name, "tiny", "--"], &HTTPD[..]].concat());
+    let lab = &Lab::with_tiny(4);
+    let peer = &WebServer::start(lab, "s1");
+    // An agent looks for damage every two seconds, so three servers share the list.
+    let victims = ["s2", "s3", "s4"].map(|server| WebServer::start(lab, server));
+    std::thread::scope(|scope| {
+        for (victim, share) in victims.iter().zip(DAMAGE.chunks(DAMAGE.len().div_ceil(victims.len()))) {
+            scope.spawn(move || share.iter().for_each(|damage| victim.survives(lab, peer, damage)));
+        }
+    });
+    for WebServer { view: before, .. } in &victims {
+        let after = lab.container(&before.name);
+        assert_eq!((after.pid, after.restarts, after.started), (before.pid, 0, before.started));
     }
-    let before = lab.container("on-s2");
-    let outside = lab.netns(OUTSIDE);
-    let page = |netns: &Netns, to: SocketAddr| netns.run(|| Client::get(to)).is_ok_and(|page| page == "tiny\n");
-    let port_leads_there = || page(&outside, (lab.address("s2"), 8082).into());
-    let inside = |server: &str| lab.container_netns(server, &HTTPD);
-    let (near, far) = ((inside("s1"), lab.container("on-s1").address.unwrap()), (inside("s2"), before.address.unwrap()));
-    for damage in DAMAGE {
-        lab.exec_on("s2", &["sh", "-c", damage]).run().assert_code(0);
-        eventually(REPAIR_TIMEOUT, &format!("the port works after: {damage}"), port_leads_there);
-        eventually(REPAIR_TIMEOUT, &format!("others reach it after: {damage}"), || page(&near.0, (far.1, 80).into()));
-        eventually(REPAIR_TIMEOUT, &format!("it reaches others after: {damage}"), || page(&far.0, (near.1, 80).into()));
-    }
-    let after = lab.container("on-s2");
-    assert_eq!((after.pid, after.restarts, after.started), (before.pid, 0, before.started));
     // The network of a container that a restarted agent has adopted is repaired too.
     lab.roost_process("s2", "agent").unwrap().signal(nix::sys::signal::Signal::SIGKILL);
     eventually(TIMEOUT, "the agent is back", || lab.roost(&["exec", "on-s2", "--", "/bin/true"]).code == 0);
-    lab.exec_on("s2", &["sh", "-c", DAMAGE[7]]).run().assert_code(0);
-    eventually(REPAIR_TIMEOUT, "the port of an adopted container works", port_leads_there);
+    victims[0].survives(lab, peer, DAMAGE[7]);
 }
 
 #[test]
@@ -106,16 +132,15 @@ fn a_server_whose_address_changes_stays_in_its_cluster() {
     move_to(&lab, "s2", "10.200.0.77");
     lab.ok(&["exec", "on-s2", "--", "/bin/true"]);
     let outside = lab.netns(OUTSIDE);
-    let page = |netns: &Netns, to: SocketAddr| netns.run(|| Client::get(to)).is_ok_and(|page| page == "tiny\n");
-    eventually(TIMEOUT, "other containers reach it", || page(&near, (before.address.unwrap(), 80).into()));
-    eventually(TIMEOUT, "clients reach it", || page(&outside, "10.200.0.77:8080".parse().unwrap()));
+    eventually(TIMEOUT, "other containers reach it", || serves_page(&near, (before.address.unwrap(), 80).into()));
+    eventually(TIMEOUT, "clients reach it", || serves_page(&outside, "10.200.0.77:8080".parse().unwrap()));
     lab.ok(&[&["run", "-d", "s2:new", "tiny"], &HTTPD[..]].concat());
     // Now change the manager's address. It must contact the other servers, because they only have its old address.
     move_to(&lab, "s1", "10.200.0.78");
     eventually(TIMEOUT, "s2 follows its manager", || lab.server_views().iter().all(|view| view.liveness == Liveness::Alive));
     eventually(TIMEOUT, "root on s2 finds it", || lab.command_on("s2", &["server", "list"]).run().code == 0);
     lab.ok(&[&["run", "-d", "s2:newer", "tiny"], &HTTPD[..]].concat());
-    eventually(TIMEOUT, "containers reach each other", || page(&near, (before.address.unwrap(), 80).into()));
+    eventually(TIMEOUT, "containers reach each other", || serves_page(&near, (before.address.unwrap(), 80).into()));
     assert_eq!(lab.container("on-s2").pid, before.pid);
 }
 
