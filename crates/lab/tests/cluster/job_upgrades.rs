@@ -31,7 +31,7 @@ fn revisions(job: &JobView) -> Vec<u32> {
 fn an_upgrade_and_its_rollback_lose_no_request() {
     let lab = Lab::with_tiny(2);
     let asking = start_web_with_load(&lab, "4");
-    let out = lab.ok(&["upgradejob", "web", "--image", "two"]);
+    let out = lab.ok(&["upgradejob", "web", "--image", "two", "--monitor", "1s"]);
     assert!(out.stderr.contains("4/4"), "{out}");
     eventually(TIMEOUT, "the old are gone", || revisions(&lab.job("web")) == [2; 4]);
     lab.ok(&["rollbackjob", "web"]);
@@ -60,7 +60,8 @@ fn a_failing_upgrade_rolls_back_and_loses_no_request() {
     let kept = ids(&lab.job("web")).iter().filter(|id| ids(&before).contains(id)).count();
     assert!(kept >= 3, "only {kept} of 4 instances were left alone");
     // Repeat with a version that runs but does not become healthy before its deadline.
-    let out = lab.fails(&["upgradejob", "web", "--", "/bin/sh", "-c", "echo deaf; exec sleep 600"], 7);
+    let out =
+        lab.fails(&["upgradejob", "web", "--healthy-deadline", "4s", "--", "/bin/sh", "-c", "echo deaf; exec sleep 600"], 7);
     assert!(out.stderr.contains("deaf"), "{out}");
     asking.stop().assert_none_lost(100);
 }
@@ -113,7 +114,7 @@ fn the_image_health_check_applies_and_a_late_failure_rolls_back() {
     lab.ok(&["run", "-d", "off", "checked", "--no-healthcheck", "--", "/bin/sleep", "600"]);
 
     let serve = |then: &str| format!("touch /tmp/ok; {then}; httpd -f -p 80 -h /www");
-    let add = ["addjob", "checked", "3", "--name", "web", "-p", "8080:80", "--parallel", "1", "--"];
+    let add = ["addjob", "checked", "3", "--name", "web", "-p", "8080:80", "--parallel", "1", "--stop-timeout", "1s", "--"];
     lab.ok(&[&add[..], &["/bin/sh", "-c", &serve("true")]].concat());
     let asking = Requests::start(&lab.netns(OUTSIDE), vec![(lab.address("s1"), 8080).into()]);
     let before = lab.job("web");

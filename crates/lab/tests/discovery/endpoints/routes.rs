@@ -39,7 +39,7 @@ fn tags_are_free_text_and_checks_change_with_their_instance() {
     let first = checks();
     tagged(&["service", "add", "web", "shop", "8080"]);
     eventually(TIMEOUT, "a new port changes the check", || checks()[0]["ModifyIndex"] != first[0]["ModifyIndex"]);
-    lab.ok(&["job", "upgrade", "web", "-e", "VERSION=2"]);
+    lab.ok(&["job", "upgrade", "web", "-e", "VERSION=2", "--monitor", "0"]);
     let is_replaced = |now: Value| now.as_array().unwrap().len() == 1 && now[0]["CheckID"] != first[0]["CheckID"];
     eventually(TIMEOUT, "the new instance has a new check", || is_replaced(checks()));
     assert_eq!(checks()[0]["ServiceID"], "web/1:shop");
