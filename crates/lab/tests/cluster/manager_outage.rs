@@ -184,16 +184,32 @@ fn a_server_lists_its_containers_shows_their_logs_and_runs_commands_in_them() {
 
     let listed = run_on(lab, "s2", "ls").assert_code(0);
     assert!(listed.stderr.contains("only the containers of this server, s2"), "{listed}");
-    assert_eq!(list(), expected);
-    assert_eq!(run_on(lab, "s2", "ps -q --filter label=a").assert_code(0).text(), "own");
+    // Each command tries to reach the manager for a second or more, so they run at once.
+    std::thread::scope(|scope| {
+        scope.spawn(|| assert_eq!(list(), expected));
+        scope.spawn(|| assert_eq!(run_on(lab, "s2", "ps -q --filter label=a").assert_code(0).text(), "own"));
+        scope.spawn(|| check_local_logs(lab));
+        scope.spawn(|| check_local_exec(lab));
+        scope.spawn(|| assert!(lab.fails(&["ls"], 8).stderr.contains("roost sandbox start")));
+        scope.spawn(|| check_refusals(lab, &web[0]));
+    });
+}
+
+fn check_local_logs(lab: &Lab) {
     assert_eq!(run_on(lab, "s2", "logs own").assert_code(0).stdout, "hello\n");
     let of_job = run_on(lab, "s2", "logs web").assert_code(0);
     assert!(of_job.stdout == "started\n" && of_job.stderr.contains("only the containers"), "{of_job}");
+}
+
+fn check_local_exec(lab: &Lab) {
     let ran = lab.command_on("s2", &["exec", "-i", "s2:own", "sh", "-c", "cat; exit 3"]).stdin("input").run().assert_code(3);
     assert_eq!((ran.stdout.as_str(), ran.stderr.as_str()), ("input", ""));
     run_on(lab, "s2", "exec idle true").assert_code(4);
-    assert!(lab.fails(&["ls"], 8).stderr.contains("roost sandbox start"));
-    for line in ["stop own", "ls s1:", &format!("exec {} true", web[0].name)] {
+}
+
+/// Checks that s2 refuses changes, and commands about the instance `remote` on the manager's server.
+fn check_refusals(lab: &Lab, remote: &ContainerView) {
+    for line in ["stop own", "ls s1:", &format!("exec {} true", remote.name)] {
         let out = run_on(lab, "s2", line).assert_code(8);
         let says = |text: &str| out.stderr.contains(text);
         assert!(says("the manager on s1 (10.200.0.1:7443)") && says("roost restore") && out.elapsed < DETECT_TIMEOUT, "{out}");
