@@ -60,6 +60,20 @@ fn cut_off_leader(cluster: &Cluster) {
     assert_eq!([cluster.read(old, "majority"), cluster.read(old, "refused")], [1, 0]);
 }
 
+/// Checks that a follower whose manager is frozen is shown as unreachable, although its etcd runs.
+fn freeze_follower(cluster: &Cluster) {
+    cluster.wait_until_tolerates("s1", 1);
+    let leader = cluster.leader(&MANAGERS);
+    let frozen = others(leader)[0];
+    let process = cluster.lab.roost_process(frozen, "manager").unwrap();
+    for (signal, state) in [(Signal::SIGSTOP, MemberState::Unreachable), (Signal::SIGCONT, MemberState::Follower)] {
+        process.try_signal(signal);
+        eventually(TIMEOUT, &format!("{frozen} is {state:?}"), || {
+            cluster.status(leader).members.iter().any(|member| member.server.as_str() == frozen && member.state == state)
+        });
+    }
+}
+
 #[test]
 fn a_killed_paused_or_isolated_leader_loses_no_write_and_moves_no_instance() {
     let cluster = &Cluster::up(4);
@@ -76,21 +90,7 @@ fn a_killed_paused_or_isolated_leader_loses_no_write_and_moves_no_instance() {
     assert!(httpd.is_alive());
     cluster.ok(WORKER, "cluster repair");
     writer.finish();
-}
-
-#[test]
-fn a_frozen_manager_is_unreachable_although_its_store_runs() {
-    let cluster = &Cluster::up(3);
-    cluster.wait_until_tolerates("s1", 1);
-    let leader = cluster.leader(&MANAGERS);
-    let frozen = others(leader)[0];
-    let process = cluster.lab.roost_process(frozen, "manager").unwrap();
-    for (signal, state) in [(Signal::SIGSTOP, MemberState::Unreachable), (Signal::SIGCONT, MemberState::Follower)] {
-        process.try_signal(signal);
-        eventually(TIMEOUT, &format!("{frozen} is {state:?}"), || {
-            cluster.status(leader).members.iter().any(|member| member.server.as_str() == frozen && member.state == state)
-        });
-    }
+    freeze_follower(cluster);
 }
 
 #[test]
