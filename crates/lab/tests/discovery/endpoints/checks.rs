@@ -94,7 +94,7 @@ fn add_checks(lab: &Lab) -> Vec<Expected> {
         ("https :7003/ -X post --data ping", &["-H", "X-Key: a b"], "passing", ""),
         ("https :7003/ --data pong", &[], "critical", "status 400"),
     ];
-    run_each(lab, &["check", "add", "c1"], &checks)
+    run_each(lab, &["check", "add", "--interval", "1s", "c1"], &checks)
 }
 
 fn run_each(lab: &Lab, command: &[&str], checks: &[(&str, &[&str], &'static str, &'static str)]) -> Vec<Expected> {

@@ -2,6 +2,7 @@
 
 import http.server
 import pathlib
+import socketserver
 import ssl
 import sys
 from concurrent import futures
@@ -45,6 +46,7 @@ server.start()
 
 tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
 tls.load_cert_chain(FOLDER / "cert", FOLDER / "key")
-web = http.server.ThreadingHTTPServer(("0.0.0.0", 7003), Handler)
+# HTTPServer would look up its own name, which takes ten seconds without a DNS server.
+web = socketserver.ThreadingTCPServer(("0.0.0.0", 7003), Handler)
 web.socket = tls.wrap_socket(web.socket, server_side=True, do_handshake_on_connect=False)
 web.serve_forever()
