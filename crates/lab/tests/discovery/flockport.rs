@@ -41,9 +41,20 @@ fn consul_get(lab: &Lab, path: &str) -> String {
     lab.exec_on("s3", &["curl", "-sS", "--max-time", "5", &format!("http://{ENDPOINT}:8500{path}")]).run().assert_code(0).stdout
 }
 
+/// The checks share a cluster, because the image of an endpoint contains the whole binary and is copied to every server.
 #[test]
-fn every_flockport_command_line_works_as_documented() {
-    let lab = cluster();
+fn discovery_works_as_flockport_documents_it() {
+    let lab = &cluster();
+    every_command_line_works(lab);
+    // The guide leaves the service `wordpress2`, whose name would satisfy a search for `wordpress`.
+    lab.ok(&["delservice", "c2"]);
+    eventually(TIMEOUT, "the deleted endpoint has released its address", || {
+        lab.containers().iter().all(|container| container.name != "consul-10")
+    });
+    services_follow_their_containers(lab);
+}
+
+fn every_command_line_works(lab: &Lab) {
     let address = |name: &str| lab.container(name).address.unwrap().to_string();
     let (c1, c2) = (address("c1"), address("c2"));
     let lines: Vec<&str> = TEXT.lines().filter_map(|line| line.strip_prefix("flockport ")).collect();
@@ -60,19 +71,19 @@ fn every_flockport_command_line_works_as_documented() {
         };
         let says = |text: &str| assert!(out.stdout.contains(text), "{line}: {out}");
         match (words[0], words.get(1).copied().unwrap_or_default()) {
-            ("addep", _) => assert!(consul_get(&lab, "/v1/status/leader").contains(':')),
-            ("addservice", "c1") => assert_resolves(&lab, "wordpress.consul", &[&c1]),
-            ("addservice", _) => assert_resolves(&lab, "wordpress2.consul", &[&c2]),
+            ("addep", _) => assert!(consul_get(lab, "/v1/status/leader").contains(':')),
+            ("addservice", "c1") => assert_resolves(lab, "wordpress.consul", &[&c1]),
+            ("addservice", _) => assert_resolves(lab, "wordpress2.consul", &[&c2]),
             ("listep", _) => says(ENDPOINT),
             ("listservice", _) => says("wordpress"),
             ("pubservice", _) => {
-                assert_resolves(&lab, "minio.consul", &["10.0.7.10"]);
-                assert!(consul_get(&lab, "/v1/catalog/service/minio").contains("9000"));
+                assert_resolves(lab, "minio.consul", &["10.0.7.10"]);
+                assert!(consul_get(lab, "/v1/catalog/service/minio").contains("9000"));
             }
             ("pubcheck", _) => {
-                eventually(TIMEOUT, "it is tried", || consul_get(&lab, "/v1/health/state/critical").contains("minio-check"))
+                eventually(TIMEOUT, "it is tried", || consul_get(lab, "/v1/health/state/critical").contains("minio-check"))
             }
-            ("delservice", _) => assert_resolves(&lab, "wordpress.consul", &[]),
+            ("delservice", _) => assert_resolves(lab, "wordpress.consul", &[]),
             ("delcheck", _) => assert!(!lab.ok(&["listchecks", "c1"]).stdout.contains("mycheck")),
             ("delep", _) => assert!(!lab.ok(&["listep"]).stdout.contains(ENDPOINT)),
             _ => {}
@@ -80,9 +91,7 @@ fn every_flockport_command_line_works_as_documented() {
     }
 }
 
-#[test]
-fn services_follow_their_containers() {
-    let lab = cluster();
+fn services_follow_their_containers(lab: &Lab) {
     lab.ok(&["addep", "s1", ENDPOINT]);
     for name in ["c1", "c2", "c3", "c4", "c5"] {
         lab.ok(&["addservice", name, "wordpress", "80"]);
@@ -91,14 +100,14 @@ fn services_follow_their_containers() {
     let mut all = ["c1", "c2", "c3", "c4", "c5"].map(address);
     all.sort_by_key(|address| address.parse::<Ipv4Addr>().unwrap());
     let all: Vec<&str> = all.iter().map(String::as_str).collect();
-    assert_resolves(&lab, "wordpress.consul", &all);
-    assert!(consul_get(&lab, "/").to_lowercase().contains("wordpress"), "a page shows services");
+    assert_resolves(lab, "wordpress.consul", &all);
+    assert!(consul_get(lab, "/").to_lowercase().contains("wordpress"), "a page shows services");
     // Stopping a container withdraws its services, and starting it publishes them.
     let c3 = address("c3");
     lab.ok(&["stop", "c3"]);
-    assert_resolves(&lab, "wordpress.consul", &all.iter().copied().filter(|address| *address != c3).collect::<Vec<_>>());
+    assert_resolves(lab, "wordpress.consul", &all.iter().copied().filter(|address| *address != c3).collect::<Vec<_>>());
     lab.ok(&["start", "c3"]);
-    assert_resolves(&lab, "wordpress.consul", &all);
+    assert_resolves(lab, "wordpress.consul", &all);
     // The name also resolves inside containers, but not from outside the cluster.
     let page = lab.ok(&["exec", "c2", "wget", "-qO-", "http://wordpress.consul/"]).stdout;
     assert!(page.starts_with('c'), "{page}");

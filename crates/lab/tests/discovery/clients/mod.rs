@@ -133,9 +133,23 @@ fn haproxy_nginx_and_prometheus_find_exactly_the_service_instances() {
     all_find(&["web"], 4);
 }
 
+/// The checks share an endpoint, because its image contains the whole binary and is slow to create.
 #[test]
-fn a_service_at_a_host_name_resolves_and_one_client_cannot_take_all_connections() {
-    let lab = cluster();
+fn an_endpoint_serves_the_python_library_and_dns_clients() {
+    let lab = &cluster();
+    // The library expects an empty catalogue, and leaves it empty.
+    the_python_consul_library_works(lab);
+    a_service_at_a_host_name_resolves_and_one_client_cannot_take_all_connections(lab);
+}
+
+fn the_python_consul_library_works(lab: &Lab) {
+    // Use Debian's Python, whatever else is in `PATH`.
+    let script = include_str!("client.py");
+    let out = lab.exec_on("s1", &["/usr/bin/python3", "-", ENDPOINT]).stdin(script).run().assert_code(0);
+    assert_eq!(out.text().split('\n').collect::<Vec<_>>(), ["services", "targets", "health", "keys", "locks", "farewell"]);
+}
+
+fn a_service_at_a_host_name_resolves_and_one_client_cannot_take_all_connections(lab: &Lab) {
     lab.ok(&["run", "-d", "--name", "c1", "tiny", "sleep", "600"]);
     for (name, address) in [("named", "c1.internal"), ("circle", "circle.service.consul")] {
         let (service, url) = (format!(r#"{{"Name": "{name}", "Address": "{address}"}}"#), format!("{ENDPOINT}:8500"));
@@ -147,15 +161,6 @@ fn a_service_at_a_host_name_resolves_and_one_client_cannot_take_all_connections(
     assert_eq!(dig(&["circle.service.consul"]), "circle.service.consul.\n");
     let _held: Vec<_> = lab.netns("s1").run(|| (0..140).map(|_| std::net::TcpStream::connect("10.0.4.1:53")).collect());
     assert_eq!(dig(&["+tcp", "-b", "10.200.0.1", "named.service.consul"]), expected);
-}
-
-#[test]
-fn the_python_consul_library_works() {
-    let lab = cluster();
-    // Use Debian's Python, whatever else is in `PATH`.
-    let script = include_str!("client.py");
-    let out = lab.exec_on("s1", &["/usr/bin/python3", "-", ENDPOINT]).stdin(script).run().assert_code(0);
-    assert_eq!(out.text().split('\n').collect::<Vec<_>>(), ["services", "targets", "health", "keys", "locks", "farewell"]);
 }
 
 #[test]
