@@ -84,6 +84,8 @@ fn resolved_addresses_accept_connections_while_a_job_is_scaled() {
     eventually(TIMEOUT, "two addresses", || lab.dig("s1", "web.internal").len() == 2);
     let resolver = lab.resolver("s1");
     let asking = Requests::start_with(&lab.netns("s1"), move |number| {
+        // The web server starts a process for each connection, so a loop without a pause would occupy a processor.
+        std::thread::sleep(Duration::from_millis(5));
         let found = Client::resolve(resolver, "web.internal").map_err(|error| format!("no answer: {error}"))?;
         if found.is_empty() {
             return Err("no address of a job that always runs".to_owned());
