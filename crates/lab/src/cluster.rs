@@ -6,6 +6,7 @@ use api::{
     view::{ContainerView, JobView, ServerView},
 };
 use base::sync::IgnorePoison as _;
+use nix::sys::signal::Signal;
 use serde::de::DeserializeOwned;
 use std::{
     collections::BTreeMap,
@@ -300,6 +301,20 @@ impl Lab {
     #[track_caller]
     pub fn processes(&self, server: &str) -> Vec<Process> {
         processes::process_tree(self.init_pid(server))
+    }
+
+    /// Takes the host's network away from a server, as on a real machine. The agent otherwise pulls images through that network, and
+    /// would ask Docker Hub for one that the cluster lacks.
+    #[track_caller]
+    pub fn remove_outer_network(&self, server: &str) {
+        self.exec_on(server, &["sh", "-c", r#"umount "$0" && rm "$0""#, path::OUTER_NETWORK]).run().assert_code(0);
+        let old = self.roost_process(server, "agent").unwrap_or_else(|| panic!("no agent runs on {server}"));
+        old.signal(Signal::SIGKILL);
+        eventually_some(EXEC_TIMEOUT, "the agent has ended", || (!old.is_alive()).then_some(()));
+        let archive = self.files().join("probe.tar");
+        RootFs::tiny().write(&archive);
+        let import = ["image", "import", &archive.display().to_string(), "--name", "probe"];
+        eventually_some(SANDBOX_TIMEOUT, "the agent works", || (self.roost(&import).code == 0).then_some(()));
     }
 
     /// Returns the Roost process on a server whose first argument is `word` (`agent`, `manager` or `daemon`), if it is running.

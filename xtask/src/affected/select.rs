@@ -86,7 +86,7 @@ impl FileUse {
         let base = if self.is_included { self.source.rsplit_once('/').unwrap_or_default().0 } else { &package.directory };
         let mut parts = Vec::new();
         for part in base.split('/').chain(self.path.split('/')).filter(|part| !part.is_empty()) {
-            if part == ".." { drop(parts.pop()) } else { parts.push(part) }
+            if part == ".." { parts.truncate(parts.len().saturating_sub(1)) } else { parts.push(part) }
         }
         file.starts_with(&parts.join("/"))
     }

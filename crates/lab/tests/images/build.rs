@@ -282,7 +282,11 @@ fn a_failed_build_reports_its_cause_and_leaves_nothing() {
     climbing.finish().unwrap();
     for (text, code, sentence) in [
         ("FROM tiny\nRUNN x\n", 2, "Dockerfile line 2: unknown instruction RUNN"),
-        ("\nFROM none/such\n", 3, "Dockerfile line 2: no image none/such:latest, and it cannot be pulled: "),
+        (
+            "\nFROM 10.200.0.254:5000/none\n",
+            3,
+            "Dockerfile line 2: no image 10.200.0.254:5000/none:latest, and it cannot be pulled: ",
+        ),
         ("FROM tiny\nCOPY absent /\n", 2, "Dockerfile line 2: there is no absent in the build context"),
         ("FROM tiny\nCOPY ../file /\n", 2, "Dockerfile line 2: COPY ../file leaves the build context"),
         ("FROM tiny\nADD node.tar /\n", 2, "Dockerfile line 2: node.tar: the archive holds the device node disk (8, 0)"),
@@ -368,10 +372,7 @@ fn a_build_ends_when_its_client_or_agent_is_killed() {
 #[test]
 fn outside_of_sandboxes_commands_have_a_network_of_their_own() {
     let lab = Lab::with_tiny(1);
-    // Simulate a real machine by removing the host's network namespace, which a sandbox gives the agent for builds.
-    lab.exec_on("s1", &["umount", api::path::OUTER_NETWORK]).run().assert_code(0);
-    lab.exec_on("s1", &["rm", api::path::OUTER_NETWORK]).run().assert_code(0);
-    lab.roost_process("s1", "agent").unwrap().signal(Signal::SIGKILL);
+    lab.remove_outer_network("s1");
     let before = lab.inventory("s1");
     let addresses = lab.exec_on(OUTSIDE, &["ip", "-brief", "-4", "address"]).run().assert_code(0).stdout;
     let outside = addresses.split_whitespace().find_map(|word| word.strip_suffix("/24").filter(|a| a.starts_with("10.200.")));

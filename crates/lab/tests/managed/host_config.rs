@@ -1,7 +1,7 @@
 //! Tests Roost on servers whose NSS modules, apt sources and apt settings differ from those of the build machine.
 
 use crate::{TIMEOUT, certificate, file, ok, words};
-use lab::{Lab, Output, RootFs, TestCommand, eventually};
+use lab::{Lab, Output, TestCommand, eventually};
 use nix::sys::signal::Signal;
 use std::{fs, net::TcpListener, process::Command, time::Duration};
 
@@ -25,18 +25,6 @@ __attribute__((constructor)) static void mark(void) {
 #[track_caller]
 fn on_server(lab: &Lab, script: &str) -> Output {
     lab.exec_on("s1", &["sh", "-ec", &format!("cd {}\n{script}", lab.files().display())]).timeout(TIMEOUT).run().assert_code(0)
-}
-
-/// Kills the agent of s1, and waits until the next one has imported the image `probe`.
-fn restart_agent(lab: &Lab) {
-    let old = lab.roost_process("s1", "agent").unwrap();
-    old.signal(Signal::SIGKILL);
-    eventually(TIMEOUT, "the agent has ended", || !old.is_alive());
-    let archive = lab.files().join("probe.tar");
-    RootFs::tiny().write(&archive);
-    eventually(TIMEOUT, "the agent works", || {
-        lab.roost(&["image", "import", &archive.display().to_string(), "--name", "probe"]).code == 0
-    });
 }
 
 #[test]
@@ -91,7 +79,7 @@ fn start_proxied_mirror(lab: &Lab) -> lab::Background {
     python.arg(format!("/proc/{}/ns/net", lab.init_pid("s1")));
     let mirror = TestCommand::new(python).start();
     eventually(TIMEOUT, "the proxy listens", || mirror.stdout().contains("listening"));
-    // The script's last two lines disable the sandbox's external network and the tests' cache of base systems.
+    // The script's last line disables the tests' cache of base systems.
     let script = r#"mkdir -p apt/sources.list.d apt/apt.conf.d apt/auth.conf.d vendor empty
         printf 'https://down.example.org/debian\nhttps://mirror.example.org/debian\n' > apt/mirrors
         printf 'Types: deb\nURIs: mirror+file:///etc/apt/mirrors\nSuites: trixie trixie-updates\nComponents: main\n' > apt/sources.list.d/a.sources
@@ -102,10 +90,9 @@ fn start_proxied_mirror(lab: &Lab) -> lab::Background {
         apt-config dump Acquire::Check-Valid-Until Acquire::Check-Date > apt/apt.conf.d/dates
         echo 'machine mirror.example.org login reader password mirror-password' > apt/auth.conf.d/mirror.conf
         mount --bind apt /etc/apt; mount --bind mirror.crt /etc/ssl/certs/ca-certificates.crt
-        umount /run/outer-network; rm /run/outer-network
         mount --bind empty "$0/bin""#;
     on_server(lab, &script.replace("$0", lab::image_cache().to_str().unwrap()));
-    restart_agent(lab);
+    lab.remove_outer_network("s1");
     mirror
 }
 

@@ -141,8 +141,9 @@ fn missing_images_and_bases() {
     ");
     assert_snapshot!(rejected(&lab, "image delete tiny", 4), @"error: image tiny:latest is used by container web");
     assert_snapshot!(rejected(&lab, "image import /nothing", 3), @"error: there is no /nothing on this machine");
-    // A name without a registry is looked up in the default registry, which is unreachable here. Only the first line of the error
-    // is predictable.
+    // A name without a registry is looked up in the default registry, which the servers can then not reach. Only the first line of
+    // the error is predictable.
+    lab.servers().iter().for_each(|server| lab.remove_outer_network(server));
     let out = lab.fails(&["run", "-d", "c1", "nothing"], 3);
     assert_eq!(without_progress(&out.stderr).lines().next(), Some("error: no image nothing in this cluster"));
 }
