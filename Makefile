@@ -126,7 +126,7 @@ check: tidy ## Check what a change can affect, without root: formatting, tidy, c
 	@selection=$$($(XTASK) affected $(SINCE)); tests=$$(sed -n 1p <<<"$$selection"); linted=$$(sed -n 2p <<<"$$selection"); \
 	if [[ -z $$tests ]]; then echo "The change affects no crate. make test checks scripts and documents." && exit; fi; \
 	$(STEP) "clippy and tests' programs" cargo test --no-run $(LOCKED) $$tests $$linted; \
-	$(STEP) "tests" $(if $(HAS_NEXTEST),cargo nextest run --no-tests pass,cargo test) $(LOCKED) $$tests \
+	$(STEP) "tests with the seed $(TEST_SEED)" $(if $(HAS_NEXTEST),cargo nextest run --no-tests pass,cargo test) $(LOCKED) $$tests \
 		-- --skip _as_root $(ONLY)
 
 # $(call run_tests,<arguments for nextest>) runs the tests, and then prints their times and failures.
