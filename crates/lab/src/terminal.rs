@@ -3,6 +3,7 @@
 use crate::{eventually, server::processes};
 use base::sync::IgnorePoison as _;
 use nix::{
+    fcntl::{FcntlArg, FdFlag, fcntl},
     pty::{Winsize, openpty},
     sys::{
         signal::{Signal, kill},
@@ -52,6 +53,8 @@ impl Terminal {
     pub(crate) fn new(command: &Command, window: Window) -> Self {
         let size = Winsize { ws_row: window.rows, ws_col: window.columns, ws_xpixel: 0, ws_ypixel: 0 };
         let pair = openpty(Some(&size), None).unwrap_or_else(|error| panic!("a pseudo-terminal: {error}"));
+        // A shell that inherited the master would keep its own terminal open, and outlive the test.
+        fcntl(&pair.master, FcntlArg::F_SETFD(FdFlag::FD_CLOEXEC)).unwrap_or_else(|error| panic!("a pseudo-terminal: {error}"));
         let settings_dir = tempfile::tempdir().unwrap_or_else(|error| panic!("a temporary directory: {error}"));
         let words: Vec<_> = std::iter::once(command.get_program()).chain(command.get_args()).collect();
         let command_line = words.iter().map(|word| word.to_string_lossy()).collect::<Vec<_>>().join(" ");
