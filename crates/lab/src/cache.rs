@@ -104,9 +104,12 @@ mod tests {
     fn only_an_entry_that_was_not_used_for_a_month_is_deleted() {
         let cache = Cache::new();
         let (unused, used) = (cache.entry("a"), cache.entry("b"));
+        let foreign = ["cache/notes", "cache/notes.lock"];
+        foreign.iter().for_each(|file| cache.write(file, "kept"));
         cache.run(&["sh", "-c", "touch -d '40 days ago' cache/*"]).assert_code(0);
         cache.entry("b");
         cache.entry("c");
         assert!(!unused.exists() && used.exists());
+        assert!(foreign.iter().all(|file| cache.0.path().join(file).exists()));
     }
 }
