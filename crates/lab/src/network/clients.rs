@@ -15,7 +15,7 @@ use std::{
 /// The timeout for one request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause before each request of [`Requests::start`]. BusyBox's web server starts a process for each request, so a loop without
-/// a pause would occupy a processor.
+/// a pause would occupy a processor. The long forms do not pause, so that they notice the shortest gaps.
 const REQUEST_PAUSE: Duration = Duration::from_millis(5);
 /// The maximum number of failure messages to record. Further failures are only counted.
 const MAX_RECORDED_FAILURES: usize = 20;
@@ -133,7 +133,9 @@ impl Requests {
     /// request.
     pub fn start(netns: &Netns, targets: Vec<SocketAddr>) -> RequestLoop {
         Self::start_with(netns, move |n| {
-            std::thread::sleep(REQUEST_PAUSE);
+            if !crate::is_long() {
+                std::thread::sleep(REQUEST_PAUSE);
+            }
             let to = targets[usize::try_from(n).unwrap_or(0) % targets.len()];
             Client::get(to).map(Some).map_err(|error| format!("{to}: {error}"))
         })

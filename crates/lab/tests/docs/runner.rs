@@ -48,19 +48,28 @@ pub fn run_page(path: &str, start: Start) {
         } else if step.line == "roost sandbox down" {
             lab = None;
         } else {
-            run(lab.as_ref().unwrap(), &step);
+            run(lab.as_ref().unwrap(), &step, timeout(start));
         }
     }
 }
 
-fn run(lab: &Lab, step: &page::Step) {
+/// Returns the time that one command may take. The tutorial's deployment builds an image, starts a database and proves a backup.
+fn timeout(start: Start) -> Duration {
+    Duration::from_secs(match start {
+        _ if is_long() => 900,
+        Start::Python => 300,
+        _ => 90,
+    })
+}
+
+fn run(lab: &Lab, step: &page::Step, timeout: Duration) {
     let line = ADDRESSES.iter().fold(step.line.clone(), |line, (written, real)| line.replace(written, real));
     let command = match line.strip_prefix("roost sandbox ") {
         Some(rest) => lab.sandbox(&rest.split_whitespace().take_while(|word| *word != "#").collect::<Vec<_>>()),
         None => shell(lab, "s1", &line),
     };
     let command = step.input.as_deref().into_iter().fold(command, TestCommand::stdin);
-    let out = command.timeout(Duration::from_secs(if is_long() { 900 } else { 300 })).run();
+    let out = command.timeout(timeout).run();
     eprintln!("$ {line}   ({:.1?})\n{}{}", out.elapsed, out.stdout, out.stderr);
     assert_eq!(out.code, step.code, "{}: the exit code of {line}", step.location);
     if let Some(expected) = &step.output {
