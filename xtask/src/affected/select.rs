@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 /// The files that affect how every package is built or tested.
 const SHARED_FILES: [&str; 7] = ["Cargo.toml", "Cargo.lock", "Makefile", "clippy.toml", ".cargo/", ".config/", ".ci/lint"];
-/// The package of the binary. It is always named, because Cargo would otherwise compile dependencies again with fewer features.
+/// The package of the `roost` binary. Every selection includes it, because Cargo would otherwise give the dependencies fewer
+/// features and compile them again.
 const BINARY: &str = "roost";
 /// The only integration test that `make check` runs, because it needs neither root nor other programs.
 const SIMULATION: &str = "sim";
