@@ -166,7 +166,7 @@ test-long: target-dir tools kube-tools build ## Run the long tests that make tes
 	@$(if $(strip $(SKIP)),echo "This machine cannot run these tests: $(filter-out --skip,$(SKIP))")
 
 areas: ## List the subjects that have long tests
-	@grep -rlF --include='*.rs' '#[ignore = "long' crates/*/tests | cut -d/ -f4 | sed 's/\.rs$$//' | sort -u
+	@grep -rlF --include='*.rs' '#[ignore = "long' crates/*/*/tests | cut -d/ -f5 | sed 's/\.rs$$//' | sort -u
 
 sim: target-dir ## Replay a simulated run and print its trace (SEED=7), or run many and list those that fail (SEED=0..20000)
 	cargo build $(LOCKED) --workspace --bin roost-sim
@@ -187,7 +187,7 @@ conformance: packages target-dir ## Check the API against its OpenAPI document, 
 	@$(if $(CHARTS),ROOST=$(DEBUG) .ci/kubernetes/programs/charts $(TARGET_DIR)/conformance $(CHARTS),echo "skipped: Helm charts, because CHARTS is not set")
 
 fuzz: packages ## Fuzz every parser (FUZZ_SECONDS per target; FUZZ_JOBS targets at once; FUZZ_TARGETS selects targets)
-	@.ci/packages crates/fuzz/packages.txt
+	@.ci/packages crates/testing/fuzz/packages.txt
 	RUSTFLAGS="$(COVERAGE)" cargo build $(LOCKED) --profile fuzz --package fuzz --features libfuzzer --bins --target $(TRIPLE)
 	@.ci/fuzz $(TARGET_DIR)/$(TRIPLE)/fuzz $(TARGET_DIR)/fuzzing
 

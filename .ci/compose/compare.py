@@ -9,7 +9,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-# crates/compose/tests/loader/samples.rs uses the same variables.
+# crates/formats/compose/tests/loader/samples.rs uses the same variables.
 ENVIRONMENT = {"HOME": "/home/user", "FROM_SHELL": "shell"}
 
 

@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
-"""schema.py <folder>: writes crates/kubeobject/schema.json, given a folder with conda-forge's kube-apiserver and etcd.
+"""schema.py <folder>: writes crates/kubernetes/kubeobject/schema.json, given a folder with conda-forge's kube-apiserver and etcd.
 
 The binary's reflection data gives the fields, also of the versions that Kubernetes no longer serves, and its descriptors give the
 protobuf numbers. Required fields and list types come from the OpenAPI document of a server that this script starts on loopback.
-crates/kubeobject/src/schema/mod.rs describes the format. Run this again after adding a kind or a version to resource.rs.
+crates/kubernetes/kubeobject/src/schema/mod.rs describes the format. Run this again after adding a kind or a version to resource.rs.
 """
 
 import http.client
@@ -25,7 +25,7 @@ from go_binary import Binary, Field
 
 Json = dict[str, Any]
 
-CRATE = Path(__file__).resolve().parents[2] / "crates/kubeobject"
+CRATE = Path(__file__).resolve().parents[2] / "crates/kubernetes/kubeobject"
 START_SECONDS = 120
 # Structs that have a JSON encoding of their own.
 SCALARS = {"Quantity", "IntOrString", "Time", "MicroTime", "RawExtension", "FieldsV1", "JSON"}

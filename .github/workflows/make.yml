@@ -51,7 +51,7 @@ jobs:
       - name: Name the cache
         id: key
         env:
-          KEY: ${{ inputs.cache }}-${{ hashFiles('Cargo.*', '.ci/recipes/**', '.ci/vm*', 'packages.txt', 'crates/catalogue/apps/**') }}
+          KEY: ${{ inputs.cache }}-${{ hashFiles('Cargo.*', '.ci/recipes/**', '.ci/vm*', 'packages.txt', 'crates/formats/catalogue/apps/**') }}
         run: echo "key=$KEY-$(date +%Y-%m)" >>"$GITHUB_OUTPUT"
       - uses: actions/cache/restore@v4
         id: restore

@@ -1,8 +1,8 @@
 // The measurements of console.sh, on a cluster that has no instances yet.
 import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import { newTab, scenario } from "../../crates/lab/tests/cluster/console/support/browser.mjs";
-import { roost, until } from "../../crates/lab/tests/cluster/console/support/cluster.mjs";
+import { newTab, scenario } from "../../crates/testing/lab/tests/cluster/console/support/browser.mjs";
+import { roost, until } from "../../crates/testing/lab/tests/cluster/console/support/cluster.mjs";
 
 const { INSTANCES, MANAGER_PID, ROUNDS } = process.env;
 const PAGES = ["/", "/job?name=web", "/jobs", "/containers", "/containers?state=running&q=web", "/containers?usage=cpu", "/container?name=web/1", "/servers"];

@@ -62,7 +62,7 @@ fn measure_source(path: &str, source: &Source, sizes: &mut Sizes) {
 }
 
 fn check_base_size(workspace: &Workspace) -> Option<Finding> {
-    let base = workspace.packages.iter().find(|package| package.directory == "crates/base")?;
+    let base = workspace.packages.iter().find(|package| package.directory == "crates/core/base")?;
     let lines: usize = workspace.sources_of(base).filter(|(_, source)| !source.test).map(|(_, source)| source.lines()).sum();
     let says = format!("base has {lines} lines, over the limit of {MAX_BASE_LINES}: move out the code that is specific to Roost");
     (lines > MAX_BASE_LINES).then(|| Finding::new(&base.manifest_path, 1, "base-lines", says).with_size(lines))

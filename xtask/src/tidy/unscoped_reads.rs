@@ -12,8 +12,8 @@ use syn::{
 
 /// The file that lists the allowed reads, one function in a line: `path function reason`.
 pub const LIST: &str = "xtask/unscoped-reads.txt";
-const ADAPTERS: [&str; 2] = ["crates/control/src/http/", "crates/kubeapi/src/"];
-const SERVICE: &str = "crates/service/src/";
+const ADAPTERS: [&str; 2] = ["crates/manager/control/src/http/", "crates/kubernetes/kubeapi/src/"];
+const SERVICE: &str = "crates/manager/service/src/";
 /// The fields of the state that hold objects of all projects.
 const COLLECTIONS: &str = "jobs containers job_plans container_plans deleted_jobs images apps volumes transfers records owners issued \
     metadata manifests ended_transfers backups schedules operations stacks";

@@ -17,9 +17,9 @@ const SOURCE_DIRECTORIES: [&str; 4] = ["src", "tests", "benches", "examples"];
 pub struct Package {
     /// The name under which other crates import this package.
     pub name: String,
-    /// The package's directory, such as `crates/api`.
+    /// The package's directory, such as `crates/core/api`.
     pub directory: String,
-    /// The manifest's path, such as `crates/api/Cargo.toml`.
+    /// The manifest's path, such as `crates/core/api/Cargo.toml`.
     pub manifest_path: String,
     /// The manifest's text, used to find line numbers.
     pub manifest_text: String,
@@ -28,7 +28,7 @@ pub struct Package {
 
 /// All the files that the rules check. All paths are relative to the workspace root.
 pub struct Workspace {
-    /// The packages in `crates`, sorted by directory, followed by `xtask`.
+    /// The packages in the groups below `crates`, sorted by directory, followed by `xtask`.
     pub packages: Vec<Package>,
     /// The source files that parsed successfully, keyed by path.
     pub sources: BTreeMap<String, Source>,
@@ -85,7 +85,10 @@ impl Workspace {
 }
 
 fn read_packages(root: &Path) -> Result<Vec<Package>> {
-    let mut directories = entries(&root.join("crates"))?;
+    let mut directories = Vec::new();
+    for group in entries(&root.join("crates"))?.iter().filter(|group| group.is_dir()) {
+        directories.extend(entries(group)?);
+    }
     directories.push(root.join("xtask"));
     directories.retain(|directory| directory.join("Cargo.toml").is_file());
     directories.iter().map(|directory| read_package(root, directory)).collect()

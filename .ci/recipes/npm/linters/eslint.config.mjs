@@ -8,5 +8,5 @@ export default [
     languageOptions: { ecmaVersion: 2022, globals: globals.browser },
     rules: { eqeqeq: "error", "no-eval": "error", "no-implied-eval": "error", "no-var": "error", "prefer-const": "error" },
   },
-  { ignores: ["crates/web/assets/**"], languageOptions: { globals: globals.node } },
+  { ignores: ["crates/frontends/web/assets/**"], languageOptions: { globals: globals.node } },
 ];
