@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use admit::access::Actor;
 use kubeobject::{path::Target, rbac::Attributes};
-use service::{Services, namespace_view::Namespaces};
+use service::{Services, kubernetes::namespace_view::Namespaces};
 
 /// A request without its headers and body.
 #[derive(Clone)]

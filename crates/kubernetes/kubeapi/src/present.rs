@@ -2,7 +2,7 @@
 
 use kubeobject::{Failure, Kind, Reason, Result, convert, custom, table};
 use serde_json::{Value, json};
-use service::manifests::{needs_redaction, redact};
+use service::kubernetes::manifests::{needs_redaction, redact};
 
 use crate::Call;
 use crate::cache::{Found, set_version};

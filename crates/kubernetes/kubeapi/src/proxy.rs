@@ -7,7 +7,7 @@ use axum::{body::Body, extract::Request, response::IntoResponse as _, response::
 use futures_util::StreamExt as _;
 use hyper_util::rt::TokioIo;
 use kubeobject::{Failure, Kind, Reason, Result};
-use service::manifests::Backend;
+use service::kubernetes::manifests::Backend;
 
 use crate::{Call, write::header_text};
 

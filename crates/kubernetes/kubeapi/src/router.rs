@@ -9,7 +9,7 @@ use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use base::supervise::Scope;
 use kubeobject::{Failure, Kind, Reason, Result, custom::Definition, discovery, openapi, path::Target, resource::Origin, schema};
-use service::{Services, namespace_view::Namespaces};
+use service::{Services, kubernetes::namespace_view::Namespaces};
 
 use crate::write::{header_text, read_body, read_change};
 use crate::{Call, accounts, cache::Cache, present::Presenter, read, reply, reviews, scale, streams, watch, write};
@@ -28,7 +28,8 @@ pub fn router(services: &Services) -> Router {
 async fn handle(State(api): State<Api>, request: Request) -> Response {
     let target = request.extensions().get::<Target>();
     let deprecation = target.and_then(|target| kubeobject::custom::deprecation(target.definition.as_ref()?, target.resource));
-    let (result, mut warnings) = service::manifests::with_webhook_warnings(std::pin::pin!(dispatch(api, request))).await;
+    let (result, mut warnings) =
+        service::kubernetes::manifests::with_webhook_warnings(std::pin::pin!(dispatch(api, request))).await;
     warnings.extend(deprecation);
     reply::with_warnings(result.unwrap_or_else(|failure| reply::failure(&failure)), &warnings)
 }

@@ -4,7 +4,7 @@ use axum::{http::StatusCode, response::Response};
 use kubeobject::failure::Cause;
 use kubeobject::{Failure, Kind, Reason, Result, patch, selector::Labels, write::Change};
 use serde_json::{Value, json};
-use service::manifests::Scaling;
+use service::kubernetes::manifests::Scaling;
 
 use crate::cache::{Cache, Found};
 use crate::{Call, read::look_up, reply, write::is_dry_run};

@@ -8,8 +8,8 @@ use std::{convert::Infallible, sync::Arc, time::Duration};
 use axum::{body::Body, http::StatusCode, response::Response};
 use kubeobject::{Failure, Kind, Result};
 use serde_json::{Value, json};
-use service::scoped::{ScopedCluster, ScopedUpdates};
-use service::updates::Interest;
+use service::state::scoped::{ScopedCluster, ScopedUpdates};
+use service::state::updates::Interest;
 use tokio::time::{Instant, sleep_until};
 
 use crate::cache::{Cache, Change, Collection, Found, Source, expired};

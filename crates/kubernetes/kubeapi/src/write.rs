@@ -8,7 +8,7 @@ use axum::response::Response;
 use kubeobject::write::{Change, Validation, Write};
 use kubeobject::{Failure, Kind, Reason, Result, body, patch::PatchType, path::Target};
 use serde_json::{Value, json};
-use service::manifests::{Deletion, needs_redaction, redact};
+use service::kubernetes::manifests::{Deletion, needs_redaction, redact};
 
 use crate::cache::{Cache, Found, Source, set_version};
 use crate::present::Presenter;

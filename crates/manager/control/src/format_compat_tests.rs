@@ -55,7 +55,7 @@ const RECORDS: &[(&str, RoundTrip)] = &[
     (store_key::RESOURCES, round_trip::<api::resource::Record>),
     (store_key::ISSUED, round_trip::<api::resource::frontend::https::Issued>),
     (store_key::ACME_ACCOUNTS, round_trip::<String>),
-    (store_key::WEBHOOKS, round_trip::<service::webhooks::Cursor>),
+    (store_key::WEBHOOKS, round_trip::<service::monitoring::webhooks::Cursor>),
     (store_key::KEYRING, round_trip::<api::cluster::keyring::Keyring>),
     (store_key::TOKENS, round_trip::<JoinRecord>),
     (store_key::API_TOKENS, round_trip::<BearerRecord>),
@@ -110,8 +110,8 @@ const RECORDS_OF_0_2: &[(&str, RoundTrip)] = &[
     (store_key::LOST_IDS, round_trip::<api::report::strays::LostIds>),
     (store_key::UPGRADE, round_trip::<api::cluster::upgrade::ClusterUpgrade>),
     (store_key::ALERTS, round_trip::<plan::alerts::AlertRecord>),
-    (store_key::ALERT_RULES, round_trip::<service::alerts::ProjectRules>),
-    ("webhook/alerts/", round_trip::<service::webhooks::Ledger>),
+    (store_key::ALERT_RULES, round_trip::<service::monitoring::alerts::ProjectRules>),
+    ("webhook/alerts/", round_trip::<service::monitoring::webhooks::Ledger>),
     (store_key::IDENTITY_KEY, round_trip::<String>),
     (store_key::SSO, round_trip::<String>),
     (store_key::CONSOLE, round_trip::<api::cluster::console::ConsoleSettings>),
@@ -229,8 +229,8 @@ async fn the_encrypted_records_of_the_latest_release_are_read_whole() {
         ("stack-revision/blog/1-source", round_trip::<api::stack::StackSource>),
         ("stack-revision/cart/1", round_trip::<Vec<api::stack::StackObject>>),
         ("stack-revision/pushed/2", round_trip::<Vec<api::stack::StackObject>>),
-        ("stack-revision/followed/first", round_trip::<service::applications::Pending>),
-        (store_key::SSO, round_trip::<service::sso::StoredSso>),
+        ("stack-revision/followed/first", round_trip::<service::deployments::autopilot::Pending>),
+        (store_key::SSO, round_trip::<service::access::sso::StoredSso>),
     ];
     let folder = unpack(LATEST, &["state/store.redb", "state/secrets.key"]);
     let state = folder.path().join("state");

@@ -13,12 +13,12 @@ pub use cluster::{
     bootstrap, recover,
     replication::{Replication, membership, should_embed},
 };
-pub use service::fleets::provider;
+pub use service::infrastructure::fleets::provider;
 
 use base::supervise::Scope;
 use cluster::Cluster;
 use console_ports::ConsolePorts;
-use service::{Assembly, Services, metrics::Meters};
+use service::{Assembly, Services, monitoring::metrics::Meters};
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 use store::Store;
 use wire::{

@@ -1,6 +1,6 @@
 //! A store that counts and times its commits for the manager's metrics.
 
-use service::metrics::Meters;
+use service::monitoring::metrics::Meters;
 use std::sync::Arc;
 use store::{BoxFuture, Commit, Entry, Result, Revision, Store, StoreError, Watch};
 

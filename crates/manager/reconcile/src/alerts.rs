@@ -1,6 +1,6 @@
 //! Evaluates the alerts periodically, and hands them to the channels and webhooks.
 
-use service::{Services, alerts::Observer};
+use service::{Services, monitoring::alerts::Observer};
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(15);

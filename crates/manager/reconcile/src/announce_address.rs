@@ -5,7 +5,7 @@ use base::supervise::Scope;
 use cluster::Cluster;
 use futures_util::future::join_all;
 use serde::de::IgnoredAny;
-use service::{agents::Agents, servers::Servers};
+use service::infrastructure::{agents::Agents, servers::Servers};
 use std::time::Duration;
 
 /// The interval between announcements. Servers keep running on their last assignment for much longer than this.

@@ -10,7 +10,7 @@ use base::{
 };
 use cluster::Cluster;
 use plan::autoscale::SAMPLE_INTERVAL;
-use service::autoscale::{Autoscalers, needs_samples};
+use service::workloads::autoscale::{Autoscalers, needs_samples};
 use std::time::Duration;
 
 /// The longest time between two passes without samples. A change in the cluster triggers a pass earlier.

@@ -5,7 +5,7 @@ use base::{
     supervise::Scope,
 };
 use cluster::Cluster;
-use service::backups::Backups;
+use service::storage::backups::Backups;
 use std::time::Duration;
 
 /// The longest time between two passes. A change in the store, such as the end of an operation, triggers a pass earlier.

@@ -2,7 +2,7 @@
 
 use base::supervise::Scope;
 use cluster::{CachedState, Cluster};
-use service::managers::Managers;
+use service::infrastructure::managers::Managers;
 use std::time::Duration;
 
 /// The pause between two passes.

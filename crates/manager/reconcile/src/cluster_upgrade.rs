@@ -3,7 +3,7 @@
 use api::cluster::upgrade::UpgradeMode;
 use base::supervise::Scope;
 use cluster::{CachedState, Cluster};
-use service::{agents::Agents, cluster_upgrade::ClusterUpgrades, managers::Managers};
+use service::infrastructure::{agents::Agents, cluster_upgrade::ClusterUpgrades, managers::Managers};
 use std::time::Duration;
 use tokio::time::timeout;
 

@@ -6,7 +6,7 @@ use base::{
     supervise::Scope,
 };
 use cluster::Cluster;
-use service::databases::Databases;
+use service::managed::databases::Databases;
 use std::time::Duration;
 
 /// The longest time between two passes. Certificates are renewed months before they expire.

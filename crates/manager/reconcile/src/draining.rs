@@ -8,7 +8,7 @@ use base::supervise::Scope;
 use cluster::{CachedState, Cluster};
 use discovery::{Origin, State};
 use plan::Withdrawal;
-use service::{agents::Agents, discovery::Discovery};
+use service::{discovery::Discovery, infrastructure::agents::Agents};
 use std::collections::BTreeSet;
 use tokio::time::{sleep, timeout};
 

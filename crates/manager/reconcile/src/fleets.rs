@@ -5,7 +5,7 @@ use base::{
     supervise::Scope,
 };
 use cluster::Cluster;
-use service::fleets::Fleets;
+use service::infrastructure::fleets::Fleets;
 use std::time::Duration;
 
 /// The time between two passes in a cluster without fleets. A new fleet starts one at once.

@@ -2,7 +2,7 @@
 
 use base::supervise::Scope;
 use cluster::Cluster;
-use service::applications::Applications;
+use service::deployments::autopilot::Applications;
 use std::time::Duration;
 
 /// The longest time between two passes. A change of any stack triggers a pass earlier.

@@ -2,7 +2,7 @@
 
 use base::supervise::Scope;
 use cluster::Cluster;
-use service::{jobs::guard, traffic::Traffic};
+use service::workloads::{jobs::guard, traffic::Traffic};
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(1);

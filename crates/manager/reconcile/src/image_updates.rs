@@ -15,7 +15,7 @@ use base::{
     supervise::Scope,
 };
 use cluster::Cluster;
-use service::image_updates::ImageUpdates;
+use service::images::updates::ImageUpdates;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::{sync::Mutex, time::Instant};
 

@@ -7,7 +7,7 @@ use api::{
 };
 use base::supervise::Scope;
 use cluster::Cluster;
-use service::manifests::Manifests;
+use service::kubernetes::manifests::Manifests;
 use std::time::Duration;
 
 const MIN_INTERVAL: Duration = Duration::from_millis(500);

@@ -7,7 +7,7 @@ use base::{
 };
 use cluster::Cluster;
 use plan::workload::agenda::Agenda;
-use service::jobs::Jobs;
+use service::workloads::jobs::Jobs;
 use std::time::Duration;
 use tokio::sync::Mutex;
 

@@ -3,7 +3,7 @@
 use base::supervise::Scope;
 use cluster::{CachedState, Cluster};
 use plan::managers::Step;
-use service::managers::Managers;
+use service::infrastructure::managers::Managers;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 

@@ -9,7 +9,7 @@ use base::{
     sync::IgnorePoison as _,
 };
 use cluster::{Cluster, clock};
-use service::manifests::{Agenda, Collector, Manifests, Task};
+use service::kubernetes::manifests::{Agenda, Collector, Manifests, Task};
 use std::{
     collections::BTreeMap,
     future::ready,

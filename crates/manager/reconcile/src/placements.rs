@@ -4,7 +4,7 @@ use admit::Actor;
 use api::object::ObjectRef;
 use base::{env::timer, reconcile::Outcome, supervise::Scope, sync::IgnorePoison as _};
 use cluster::{CachedState, Cluster, PausedTransactions, clock, pacing};
-use service::metrics::Meters;
+use service::monitoring::metrics::Meters;
 use std::{
     sync::{
         Arc, Mutex,

@@ -7,7 +7,7 @@ use base::{
 };
 use cluster::{Cluster, clock};
 use plan::rebalance::Timer;
-use service::rebalance::Rebalance;
+use service::workloads::rebalance::Rebalance;
 use std::time::Duration;
 use tokio::sync::Mutex;
 

@@ -12,7 +12,7 @@ use api::{
 };
 use base::{reconcile::Outcome, supervise::Scope};
 use cluster::{CachedState, Cluster, clock};
-use service::commits::Commits;
+use service::workloads::commits::Commits;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::sync::Mutex;
 

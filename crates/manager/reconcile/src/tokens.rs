@@ -7,7 +7,7 @@ use base::{
     supervise::Scope,
 };
 use cluster::{CachedState, Cluster, token_record::BearerRecord};
-use service::tokens::{Tokens, usage::TokenUsage};
+use service::access::tokens::{Tokens, usage::TokenUsage};
 use std::time::Duration;
 
 /// The longest time between two passes. Changes, first uses and expiries trigger one earlier.

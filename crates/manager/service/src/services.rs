@@ -1,48 +1,52 @@
 //! Assembles the subjects, and gives each the handles that it needs.
 
 use crate::{
-    agents::Agents,
-    alerts::Alerts,
-    apps::{self, Apps},
-    autoscale::Autoscalers,
-    backups::Backups,
-    commits::Commits,
-    containers::Containers,
-    databases::Databases,
-    discovery::Discovery,
-    explain::Explainer,
-    fleets::{
-        Fleets,
-        provider::{NoProviders, Providers},
+    access::{projects::Projects, secret_keys::SecretKeys, sso::Sso, tokens::Tokens},
+    deployments::{
+        app_store::{self, Apps},
+        stacks::Stacks,
     },
-    image_updates::ImageUpdates,
-    images::{Build, Images, creation::Creation},
-    instances::Instances,
-    jobs::{Jobs, Rollout},
-    launch::Launch,
-    managed_services::ManagedServices,
-    managers::Managers,
-    manifests::Manifests,
-    metrics::{Meters, Metrics},
-    objects::Objects,
-    operations::OperationAccess,
-    projects::Projects,
-    provision::{Provisioner, ProxyMove},
-    prune::Prune,
-    rebalance::Rebalance,
-    registry::Registry,
-    resources::Resources,
-    secret_keys::SecretKeys,
-    servers::{Assignments, Heartbeats, Monitor, ReportBases, Servers, Sessions},
-    service_catalogue::ServiceCatalogue,
-    sites::Sites,
-    sso::Sso,
-    stacks::Stacks,
-    tokens::Tokens,
-    traffic::Traffic,
-    transfers::Transfers,
-    volumes::{SharedStorage, VolumeMove, Volumes},
-    webhooks::Webhooks,
+    discovery::{Discovery, service_catalogue::ServiceCatalogue},
+    images::{Build, Images, creation::Creation, registry::Registry, updates::ImageUpdates},
+    infrastructure::{
+        agents::Agents,
+        fleets::{
+            Fleets,
+            provider::{NoProviders, Providers},
+        },
+        managers::Managers,
+        servers::{Assignments, Heartbeats, Monitor, ReportBases, Servers, Sessions},
+    },
+    kubernetes::manifests::Manifests,
+    managed::{
+        databases::Databases,
+        managed_services::ManagedServices,
+        provision::{Provisioner, ProxyMove},
+        sites::Sites,
+    },
+    monitoring::{
+        alerts::Alerts,
+        explain::Explainer,
+        metrics::{Meters, Metrics},
+        webhooks::Webhooks,
+    },
+    state::{objects::Objects, operations::OperationAccess, resources::Resources},
+    storage::{
+        backups::Backups,
+        volumes::{SharedStorage, VolumeMove, Volumes},
+    },
+    workloads::{
+        autoscale::Autoscalers,
+        commits::Commits,
+        containers::Containers,
+        instances::Instances,
+        jobs::{Jobs, Rollout},
+        launch::Launch,
+        prune::Prune,
+        rebalance::Rebalance,
+        traffic::Traffic,
+        transfers::Transfers,
+    },
 };
 use api::Result;
 use base::supervise::Scope;
@@ -106,8 +110,8 @@ pub struct Services {
     pub fleets: Fleets,
     pub secret_keys: SecretKeys,
     pub databases: Databases,
-    app_memory: Arc<apps::Local>,
-    git_work: Arc<crate::applications::GitWork>,
+    app_memory: Arc<app_store::Local>,
+    git_work: Arc<crate::deployments::autopilot::GitWork>,
     pub manifests: Manifests,
 }
 
@@ -130,7 +134,7 @@ impl Services {
         let services = Self {
             alerts: Alerts::new(&cluster),
             app_memory: Arc::default(),
-            git_work: Arc::new(crate::applications::GitWork::new(repositories)),
+            git_work: Arc::new(crate::deployments::autopilot::GitWork::new(repositories)),
             assignments: Assignments::new(&cluster, &agents),
             heartbeats: Heartbeats::default(),
             report_bases: ReportBases::default(),
@@ -319,8 +323,8 @@ impl Services {
         }
     }
 
-    pub fn applications(&self) -> crate::applications::Applications {
-        crate::applications::Applications {
+    pub fn applications(&self) -> crate::deployments::autopilot::Applications {
+        crate::deployments::autopilot::Applications {
             cluster: self.cluster.clone(),
             operations: self.operations.clone(),
             images: self.images.clone(),

@@ -14,7 +14,7 @@ use kubemap::{
     status::{Item, Terminating},
 };
 use kubeobject::{Failure, Kind, Reason, Result};
-use service::namespace_view::{CustomSource, KnownProjects, NamespaceView, Namespaces};
+use service::kubernetes::namespace_view::{CustomSource, KnownProjects, NamespaceView, Namespaces};
 use tokio::time::Instant;
 
 use super::entry::Entry;

@@ -12,7 +12,7 @@ use kubestream::{
     command::{self, Input, Options, Output},
     handshake::Purpose,
 };
-use service::{instances::Entry, manifests::failure};
+use service::{kubernetes::manifests::failure, workloads::instances::Entry};
 use std::time::Duration;
 use tokio::{
     io::{ReadHalf, WriteHalf},

@@ -8,7 +8,7 @@ use kubestream::{
     forward::{self, MAX_CONNECTIONS},
     handshake::{Framing, Purpose},
 };
-use service::{instances::Entry, manifests::failure};
+use service::{kubernetes::manifests::failure, workloads::instances::Entry};
 use wire::Upgraded;
 
 pub(super) fn serve(call: &Call, parts: Parts, entry: Entry) -> Result<Response> {

@@ -13,8 +13,8 @@ use axum::{
 use futures_util::{FutureExt as _, stream};
 use kubeobject::failure::{Failure, Result};
 use service::{
-    instances::{Instance, Log},
-    manifests::failure,
+    kubernetes::manifests::failure,
+    workloads::instances::{Instance, Log},
 };
 
 pub(super) async fn serve(call: &Call, instance: &Instance, container: Name) -> Result<Response> {

@@ -12,7 +12,7 @@ use kubeobject::{
     failure::{Failure, Reason, Result},
     resource::Kind,
 };
-use service::{instances::Instance, manifests::failure};
+use service::{kubernetes::manifests::failure, workloads::instances::Instance};
 use wire::identity::Principal;
 
 /// Serves a request for one of the subresources.

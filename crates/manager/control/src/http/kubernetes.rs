@@ -152,9 +152,9 @@ pub async fn refusals_to_status(request: Request, next: Next) -> Response {
             None => Failure::not_found(Kind::Namespace, &target.namespace.unwrap_or_default()),
         },
         (StatusCode::FORBIDDEN, Some(Target { resource, name: Some(name), .. })) => {
-            Failure { object: Some((resource.kind, name)), ..service::manifests::failure(error) }
+            Failure { object: Some((resource.kind, name)), ..service::kubernetes::manifests::failure(error) }
         }
-        _ => service::manifests::failure(error),
+        _ => service::kubernetes::manifests::failure(error),
     };
     parts.headers.remove(header::CONTENT_LENGTH);
     (parts.headers, status_response(&failure)).into_response()
@@ -162,7 +162,7 @@ pub async fn refusals_to_status(request: Request, next: Next) -> Response {
 
 /// Puts the answer of one of several managers into the form that Kubernetes clients understand.
 pub fn dispatched(answer: Result<Response>) -> Response {
-    let mut response = answer.unwrap_or_else(|error| status_response(&service::manifests::failure(error)));
+    let mut response = answer.unwrap_or_else(|error| status_response(&service::kubernetes::manifests::failure(error)));
     if response.headers_mut().remove(STALE_HEADER).is_some() {
         response.headers_mut().append(header::WARNING, HeaderValue::from_static(STALE_WARNING));
     }

@@ -14,9 +14,11 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use service::{
-    containers::ContainerRef,
-    scoped::{ScopedCluster, ScopedState},
-    updates::Interest,
+    state::{
+        scoped::{ScopedCluster, ScopedState},
+        updates::Interest,
+    },
+    workloads::containers::ContainerRef,
 };
 use std::{borrow::Cow, collections::BTreeMap, time::Duration};
 use wire::server::{ApiError, json_array};

@@ -40,7 +40,10 @@ use axum::{
 };
 use base::supervise::Scope;
 use layers::{auth, deprecated, dry_run, recording};
-use service::{agents::Agents, metrics::Meters, servers::Servers};
+use service::{
+    infrastructure::{agents::Agents, servers::Servers},
+    monitoring::metrics::Meters,
+};
 use state::Acting;
 use std::sync::Arc;
 use wire::server::{ApiError, Certificate, Json, Listener, UnixSocket};

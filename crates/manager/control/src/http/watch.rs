@@ -4,7 +4,7 @@ use axum::response::Response;
 use futures_util::stream;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use service::{
+use service::state::{
     scoped::{ScopedCluster, ScopedState},
     updates::Interest,
 };

@@ -9,7 +9,7 @@ use api::{
 };
 use base::supervise::Scope;
 use cluster::Cluster;
-use service::alerts::Alerts;
+use service::monitoring::alerts::Alerts;
 use std::time::Duration;
 use tokio::{
     sync::watch,
@@ -42,8 +42,9 @@ impl QuorumAlert {
             let mut first = describe(cluster.server());
             first.silenced_until = alerts.show_unstored(first.clone()).await;
             let (alert, receiver) = watch::channel(first);
-            self.scope
-                .job(async move { service::webhooks::send_without_store(&cluster.state(), cluster.keys(), receiver).await });
+            self.scope.job(async move {
+                service::monitoring::webhooks::send_without_store(&cluster.state(), cluster.keys(), receiver).await
+            });
             self.follow(&alert, settings.resolve_after.duration()).await;
             alert.send_modify(|alert| alert.resolved = Some(Timestamp(base::env::now_millis())));
         }

@@ -16,7 +16,7 @@ use base::supervise::Scope;
 use base64::Engine as _;
 use cluster::{CachedState, Cluster, clock, codec::decode, keyring};
 use schedule::{Checks, LONGEST_PAUSE};
-use service::{agents::Agents, view};
+use service::{infrastructure::agents::Agents, state::view};
 use sha2::{Digest as _, Sha256};
 use std::time::Duration;
 use wire::certificates::acme::{Account, Failure, RenewalInfo};

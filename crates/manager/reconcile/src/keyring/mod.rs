@@ -17,7 +17,7 @@ use cluster::{
     Cluster, Transaction, clock,
     keyring::{self, with_keys},
 };
-use service::secret_keys::event_object;
+use service::access::secret_keys::event_object;
 use std::time::Duration;
 use wire::encryption::{Keys, SealKey, recovery};
 

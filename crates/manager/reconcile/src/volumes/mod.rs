@@ -6,7 +6,7 @@ mod replication;
 use api::{ClusterState, Error, Name, Result, cluster::event::EventReason, volume::Volume};
 use base::{backoff::Backoff, reconcile::Outcome, supervise::Scope, sync::IgnorePoison as _};
 use cluster::{Cluster, clock};
-use service::volumes::{RETRY, SYSTEM, Volumes, failover};
+use service::storage::volumes::{RETRY, SYSTEM, Volumes, failover};
 use std::{
     collections::BTreeSet,
     sync::{Arc, Mutex},

@@ -16,10 +16,10 @@ async fn costs(instances: u32) -> Vec<(&'static str, Cost)> {
     let request = parse(json!({"spec": {"name": "c1", "template": template(), "power": "on", "created": 0}}));
     let grow = async |job: &str| {
         jobs.scale(actor, &parse(json!(job)), &parse(json!({"count": 1, "relative": true}))).await.unwrap();
-        service::view::brief_job(&cluster.state(), &parse(json!(job))).unwrap()
+        service::state::view::brief_job(&cluster.state(), &parse(json!(job))).unwrap()
     };
     let report = async || manager.ready_below.send_modify(|id| *id += 1);
-    let remove = |txn: &mut cluster::Transaction| service::containers::stage_remove(txn, &"c1".parse().unwrap(), true);
+    let remove = |txn: &mut cluster::Transaction| service::workloads::containers::stage_remove(txn, &"c1".parse().unwrap(), true);
     let mut costs = vec![("a report while the large job starts", manager.cost_of(report(), instances).await)];
     manager.cost_of(async { manager.ready_below.send_replace(u64::MAX) }, instances).await;
     costs.extend([

@@ -8,6 +8,7 @@ mod feed;
 mod limits;
 mod partition;
 pub mod publish;
+pub mod service_catalogue;
 #[cfg(test)]
 mod tests;
 

@@ -7,7 +7,7 @@ use super::{
     egress,
     names::by_local_name,
 };
-use crate::agents::with_server_name;
+use crate::infrastructure::agents::with_server_name;
 use admit::{Actor, Verb, access::BUILT_FOR};
 use api::{
     ClusterState, Error, Name, Result,

@@ -1,7 +1,7 @@
 //! Commits containers to images: sends the request to the container's server and names the resulting image.
 
 use super::{Images, Progress, creation};
-use crate::{agents::with_server_name, view};
+use crate::{infrastructure::agents::with_server_name, state::view};
 use admit::{Actor, access::Protected, committed_image::commit_image_name};
 use api::{
     ClusterState, Error, InstanceId, Name, Result, Target,

@@ -3,7 +3,7 @@
 //! The agent keeps its task under the operation's id, so a new leader attaches to that task instead of repeating it.
 
 use super::{Images, Progress, ProgressLines, no_progress};
-use crate::agents::with_server_name;
+use crate::infrastructure::agents::with_server_name;
 use admit::Actor;
 use api::{
     Error, Name, Result,

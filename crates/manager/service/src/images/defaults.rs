@@ -110,7 +110,9 @@ mod tests {
             let spec = |engine: &str, image: Option<&str>| json!({"engine": engine, "servers": ["s1"], "port": 80, "image": image.map(|name| json!({"name": name}))});
             let before = api::resource::Spec::Lb(api::json::from_value(spec("nginx", Some(stored))).unwrap());
             let mut state = ClusterState::default();
-            state.records.insert(crate::records::next_version(None, &"front".parse().unwrap(), before, None).unwrap().into());
+            state
+                .records
+                .insert(crate::state::records::next_version(None, &"front".parse().unwrap(), before, None).unwrap().into());
             let mut objects = [StackObject::new(Kind::Lb, "front", spec(engine, named))];
             keep_other_builds(&state, &mut objects);
             assert_eq!(objects[0].spec["image"]["name"].as_str(), result, "{stored} {engine}");

@@ -1,7 +1,7 @@
 //! Reads images from a server that has their content: pushes them to a registry, shows their history, and exports archives.
 
 use super::{Images, egress};
-use crate::agents::with_server_name;
+use crate::infrastructure::agents::with_server_name;
 use admit::Actor;
 use api::{
     ClusterState, Name, Result,

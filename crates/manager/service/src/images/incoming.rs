@@ -1,7 +1,7 @@
 //! Brings images into the cluster: pulls them from a registry, imports archives, and bootstraps base images from packages.
 
 use super::{Images, Progress, ProgressLines, PruneBlocker, egress, no_progress, stage_image, stream_task, task::failed_line};
-use crate::agents::with_server_name;
+use crate::infrastructure::agents::with_server_name;
 use admit::{Actor, Verb};
 use api::{
     Error, Kind, Name, Reason, Result,

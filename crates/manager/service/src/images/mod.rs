@@ -14,10 +14,12 @@ mod incoming;
 mod names;
 pub mod own_binary;
 mod prune;
+pub mod registry;
 mod sharing;
 mod task;
 #[cfg(test)]
 mod tests;
+pub mod updates;
 mod uploads;
 
 pub(crate) use build::Build;
@@ -32,7 +34,7 @@ pub use prune::{PruneLock, stage_unused_names};
 pub use sharing::stage_image;
 pub use task::{PROGRESS_BUFFER, Progress, ProgressLines, no_progress, stream_task};
 
-use crate::agents::{Agents, with_server_name};
+use crate::infrastructure::agents::{Agents, with_server_name};
 use api::{ClusterState, Error, Name, Result, network::isolation, path, project::ProjectId};
 use base::supervise::Scope;
 use cluster::Cluster;

@@ -12,7 +12,7 @@ use api::{
     view::ChangeSummary,
 };
 use axum::{Extension, Router, extract::State, routing};
-use service::tokens::{Tokens, usage::Bearer};
+use service::access::tokens::{Tokens, usage::Bearer};
 use wire::server::{Body, Json};
 
 /// The OpenAPI operations of these routes.

@@ -9,7 +9,7 @@ use api::identity::{
 };
 use api::spec::service_account::{AGENT_TOKENS_PATH, AccountTokens, AccountTokensRequest};
 use axum::{Router, extract::State, routing};
-use service::tokens::Tokens;
+use service::access::tokens::Tokens;
 use wire::{
     identity::Principal,
     server::{Body, Json},

@@ -13,7 +13,7 @@ use axum::{
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
-use service::secret_keys::SecretKeys;
+use service::access::secret_keys::SecretKeys;
 use wire::server::{Body, Json};
 
 pub fn routes() -> Router<ApiState> {

@@ -17,7 +17,7 @@ use axum::{
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
-use service::projects::Projects;
+use service::access::projects::Projects;
 use wire::server::{Body, Json};
 
 const ONE: &str = "/v1/projects/{name}";

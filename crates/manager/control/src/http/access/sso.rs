@@ -16,7 +16,7 @@ use axum::{
     response::Response,
     routing,
 };
-use service::sso::Sso;
+use service::access::sso::Sso;
 use std::net::SocketAddr;
 use wire::server::{ApiError, Body, Json};
 

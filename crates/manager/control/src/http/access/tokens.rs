@@ -12,7 +12,7 @@ use axum::{
     http::HeaderMap,
     routing::{delete, get},
 };
-use service::tokens::{Grant, Tokens, usage::Bearer};
+use service::access::tokens::{Grant, Tokens, usage::Bearer};
 use wire::server::{Body, Json};
 
 pub fn routes() -> Router<ApiState> {

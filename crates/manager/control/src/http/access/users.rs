@@ -15,7 +15,7 @@ use axum::{
     routing,
 };
 use serde::Deserialize;
-use service::users::{RoleChange, Users};
+use service::access::users::{RoleChange, Users};
 use wire::server::Json;
 
 const ONE: &str = "/v1/users/{name}";

@@ -21,7 +21,7 @@ use axum::{
 use futures_util::StreamExt as _;
 use schemars::JsonSchema;
 use serde::Deserialize;
-use service::servers::{AgentAddresses, Sessions};
+use service::infrastructure::servers::{AgentAddresses, Sessions};
 use std::{
     net::{IpAddr, SocketAddr},
     sync::Arc,

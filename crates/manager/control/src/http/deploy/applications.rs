@@ -17,7 +17,7 @@ use axum::{
     routing,
 };
 use futures_util::TryStreamExt as _;
-use service::applications::{ADVERTISEMENT_HEADER, Applications, GitRequest};
+use service::deployments::autopilot::{ADVERTISEMENT_HEADER, Applications, GitRequest};
 use tokio_util::io::StreamReader;
 use wire::server::{ApiError, Body, Json, Opaque};
 

@@ -15,7 +15,7 @@ use axum::{
     extract::{Query, State},
     routing,
 };
-use service::stacks::Stacks;
+use service::deployments::stacks::Stacks;
 use wire::server::{Body, Json};
 
 /// The OpenAPI operation of this route.

@@ -22,7 +22,7 @@ use axum::{
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
-use service::apps::{Apps, InstallStream};
+use service::deployments::app_store::{Apps, InstallStream};
 use wire::server::{ApiError, Body, Json, ndjson, receiver_stream};
 
 const INSTALL: &str = "/v1/apps/{name}/install";

@@ -20,7 +20,7 @@ use axum::{
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
-use service::objects::{Objects, is_per_project};
+use service::state::objects::{Objects, is_per_project};
 use wire::server::{ApiError, Body, Json, ndjson_results};
 
 const ONE: &str = "/v1/objects/{kind}/{name}";
@@ -93,7 +93,7 @@ fn parse_object(scope: ProjectScope, kind: &str, name: String) -> api::Result<Ob
 }
 
 async fn list(Acting { subject: objects, actor }: Acting<Objects>, Query(query): Query<ObjectQuery>) -> JsonResult<ObjectList> {
-    let search = service::objects::Search { text: &query.q, offset: query.offset, limit: query.limit };
+    let search = service::state::objects::Search { text: &query.q, offset: query.offset, limit: query.limit };
     Ok(Json(objects.search(&actor, &parse_kinds(&query.kind)?, &query.selector.parse::<Selector>()?, &search)?))
 }
 

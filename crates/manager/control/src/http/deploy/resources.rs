@@ -21,9 +21,11 @@ use axum::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 use service::{
-    provision::Provisioner,
-    resources::{PutOptions, PutRequest, ResourceId, Resources},
-    scoped::ScopedCluster,
+    managed::provision::Provisioner,
+    state::{
+        resources::{PutOptions, PutRequest, ResourceId, Resources},
+        scoped::ScopedCluster,
+    },
 };
 use wire::server::{ApiError, Body, Json};
 

@@ -20,8 +20,8 @@ use axum::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 use service::{
-    scoped::{ScopedCluster, ScopedState},
-    sites::{DeleteSiteQuery, PutSiteQuery, Sites},
+    managed::sites::{DeleteSiteQuery, PutSiteQuery, Sites},
+    state::scoped::{ScopedCluster, ScopedState},
 };
 use wire::server::{Body, Json};
 

@@ -17,7 +17,7 @@ use api::{
     view::ChangeSummary,
 };
 use axum::{Router, extract::Query, routing};
-use service::stacks::Stacks;
+use service::deployments::stacks::Stacks;
 use wire::server::{Body, Json};
 
 const ONE: &str = "/v1/stacks/{name}";

@@ -14,7 +14,7 @@ use axum::{
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
-use service::resources::{ResourceId, Resources};
+use service::state::resources::{ResourceId, Resources};
 use wire::server::Json;
 
 pub fn routes() -> Router<ApiState> {

@@ -17,7 +17,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use cluster::{CachedState, token_record::id};
-use service::tokens::{
+use service::access::tokens::{
     account_claims::{AccountClaims, api_audience},
     usage::Bearer,
 };

@@ -16,7 +16,7 @@ use axum::{
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use futures_util::StreamExt as _;
-use service::applications::{Applications, Proof};
+use service::deployments::autopilot::{Applications, Proof};
 use std::time::Duration;
 use wire::server::ApiError;
 

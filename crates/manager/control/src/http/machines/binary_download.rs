@@ -10,7 +10,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
-use service::servers::Servers;
+use service::infrastructure::servers::Servers;
 use tokio_util::io::ReaderStream;
 use wire::{
     identity::Principal,

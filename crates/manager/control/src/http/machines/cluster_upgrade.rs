@@ -17,7 +17,7 @@ use axum::{
 use futures_util::TryStreamExt as _;
 use schemars::JsonSchema;
 use serde::Deserialize;
-use service::cluster_upgrade::ClusterUpgrades;
+use service::infrastructure::cluster_upgrade::ClusterUpgrades;
 use tokio_util::io::StreamReader;
 use wire::server::{Body, Json};
 

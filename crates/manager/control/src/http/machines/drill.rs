@@ -13,7 +13,7 @@ use axum::{
     extract::{Path, State},
     routing,
 };
-use service::drill::Drill;
+use service::monitoring::drill::Drill;
 use wire::server::Json;
 
 const SERVER_PATH: &str = "/v1/drill/{name}";

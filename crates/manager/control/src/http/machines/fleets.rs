@@ -14,7 +14,7 @@ use axum::{
     extract::{Path, Query, State},
     routing::{get, post},
 };
-use service::fleets::Fleets;
+use service::infrastructure::fleets::Fleets;
 use wire::server::Json;
 
 pub fn routes() -> Router<ApiState> {

@@ -24,7 +24,10 @@ use axum::{
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
-use service::{data_conflicts::DataConflicts, managers::Managers, servers::Servers};
+use service::{
+    infrastructure::{managers::Managers, servers::Servers},
+    storage::data_conflicts::DataConflicts,
+};
 use std::collections::BTreeMap;
 use wire::{
     identity::Principal,

@@ -14,7 +14,7 @@ use axum::{
     extract::{Query, State},
     routing,
 };
-use service::rebalance::Rebalance;
+use service::workloads::rebalance::Rebalance;
 use wire::server::{Body, Json};
 
 /// The OpenAPI operations of these routes.

@@ -21,8 +21,8 @@ use axum::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 use service::{
-    scoped::ScopedCluster,
-    servers::{ServerSettingsRequest, Servers},
+    infrastructure::servers::{ServerSettingsRequest, Servers},
+    state::scoped::ScopedCluster,
 };
 use std::net::SocketAddr;
 use wire::server::{Body, Json};

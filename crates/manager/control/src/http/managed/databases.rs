@@ -22,7 +22,7 @@ use axum::{
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use schemars::JsonSchema;
 use serde::Deserialize;
-use service::databases::{Databases, GrantRequest, PasswordRequest, RestoreOptions};
+use service::managed::databases::{Databases, GrantRequest, PasswordRequest, RestoreOptions};
 use wire::server::{ApiError, Body, Json};
 
 const PROMOTE: &str = "/v1/dbs/{name}/promote";

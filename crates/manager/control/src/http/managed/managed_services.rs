@@ -17,7 +17,7 @@ use axum::{
     extract::{Query, State},
     routing::{get, post},
 };
-use service::{databases::Databases, managed_services::ManagedServices};
+use service::managed::{databases::Databases, managed_services::ManagedServices};
 use std::collections::BTreeMap;
 use wire::server::Json;
 

@@ -19,7 +19,10 @@ use axum::{
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
-use service::{provision::Provisioner, records::defaults, resources::ResourceId};
+use service::{
+    managed::provision::Provisioner,
+    state::{records::defaults, resources::ResourceId},
+};
 use wire::server::{Body, Json};
 
 const MOVE_LB: &str = "/v1/lbs/{name}/move";

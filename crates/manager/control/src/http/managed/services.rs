@@ -18,7 +18,7 @@ use axum::{
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
-use service::service_catalogue::ServiceCatalogue;
+use service::discovery::service_catalogue::ServiceCatalogue;
 use wire::server::{Body, Json};
 
 pub fn routes() -> Router<ApiState> {

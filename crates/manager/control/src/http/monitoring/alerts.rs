@@ -11,7 +11,7 @@ use axum::{
     extract::{Path, State},
     routing,
 };
-use service::alerts::Alerts;
+use service::monitoring::alerts::Alerts;
 use wire::server::{Body, Json};
 
 const SILENCE: &str = "/v1/alerts/silences/{id}";

@@ -22,7 +22,7 @@ use axum::{
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
-use service::{explain::Explainer, instances::Instances, scoped::ScopedCluster};
+use service::{monitoring::explain::Explainer, state::scoped::ScopedCluster, workloads::instances::Instances};
 use wire::server::Json;
 
 pub fn routes() -> Router<ApiState> {
@@ -58,7 +58,7 @@ async fn stats(
     InScope(scope): InScope,
     Query(query): Query<StatsQuery>,
 ) -> JsonResult<Vec<StatsView>> {
-    let selection = service::containers::Selection::of(scope, query.of.as_deref(), query.server);
+    let selection = service::workloads::containers::Selection::of(scope, query.of.as_deref(), query.server);
     let names = query.names.map(|names| Vec::from_iter(names.split(',').map(str::to_owned))).qualified(scope)?;
     Ok(Json(
         instances.stats(&selection, names.as_ref().map(|names| names.iter().map(String::as_str).collect()), query.since).await,

@@ -12,7 +12,7 @@ use cluster::Cluster;
 use futures_util::{StreamExt, stream};
 use schemars::JsonSchema;
 use serde::Deserialize;
-use service::objects::is_in_scope;
+use service::state::objects::is_in_scope;
 use wire::server::Json;
 
 /// How many of the newest events `tail` searches first. These are in memory, so the log's file is often not needed.

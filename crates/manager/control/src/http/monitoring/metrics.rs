@@ -10,8 +10,8 @@ use axum::{
 };
 use http::{HeaderMap, Method, Uri, header::HOST};
 use service::{
-    agents,
-    metrics::{Metrics, TargetGroup, scrape_path},
+    infrastructure::agents,
+    monitoring::metrics::{Metrics, TargetGroup, scrape_path},
 };
 use wire::server::Opaque;
 use wire::{

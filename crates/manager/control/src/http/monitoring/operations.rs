@@ -19,7 +19,7 @@ use axum::{
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
-use service::{
+use service::state::{
     operations::{OperationAccess, OperationFilter},
     scoped::ScopedCluster,
 };

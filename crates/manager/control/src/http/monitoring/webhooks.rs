@@ -13,7 +13,7 @@ use axum::{
     extract::State,
     routing::{get, post},
 };
-use service::webhooks::Webhooks;
+use service::monitoring::webhooks::Webhooks;
 use wire::server::Json;
 
 pub fn routes() -> Router<ApiState> {

@@ -15,7 +15,7 @@ use api::{
     object::WithMetadata,
     view::{BootstrapRequest, ChangeSummary, LoginRequest, Pruned, PullRequest, PushRequest},
 };
-use service::registry::RegistryChange;
+use service::images::registry::RegistryChange;
 
 pub const OPERATIONS: &[Operation] = &[
     post("/v1/images:outdated", "outdated_images", "Compare the images in use with their tags")

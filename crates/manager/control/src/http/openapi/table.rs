@@ -33,7 +33,7 @@ use api::{
 };
 use discovery::{Batch, Command, Outcome};
 use serde_json::{Map, Value};
-use service::{metrics::TargetGroup, servers::ServerSettingsRequest, tokens::Grant};
+use service::{access::tokens::Grant, infrastructure::servers::ServerSettingsRequest, monitoring::metrics::TargetGroup};
 
 /// The table of operations. Each has a method, a path, an id for generated clients, a summary, and its request and response
 /// types.

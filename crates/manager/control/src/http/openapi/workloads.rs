@@ -126,7 +126,7 @@ pub const OPERATIONS: &[Operation] = &[
         .query::<DryRun>()
         .json_response::<ChangeSummary>(),
     post("/v1/containers/{target}/snapshots/{name}/restore", "restore_snapshot", "Restore a container from a snapshot")
-        .query::<service::commits::SnapshotRestoreQuery>()
+        .query::<service::workloads::commits::SnapshotRestoreQuery>()
         .json_response::<ChangeSummary>(),
     post("/v1/containers/{target}/transfer", "transfer_container", "Start moving or copying a container to a server")
         .query::<DryRun>()
@@ -152,7 +152,7 @@ pub const OPERATIONS: &[Operation] = &[
     get("/v1/jobs/{name}", "show_job", "Show a job").watch_response::<JobView>().more_query::<InstancesQuery>(),
     put("/v1/jobs/{name}", "put_job", "Create a job, or make it equal to a definition")
         .query::<DryRun>()
-        .request_body::<service::jobs::PutJobRequest>()
+        .request_body::<service::workloads::jobs::PutJobRequest>()
         .json_response::<ChangeSummary>(),
     delete("/v1/jobs/{name}", "delete_job", "Delete a job").query::<DryRun>().json_response::<ChangeSummary>(),
     post("/v1/jobs/{name}/scale", "scale_job", "Scale a job")

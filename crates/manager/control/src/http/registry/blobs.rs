@@ -11,7 +11,7 @@ use axum::{
     http::{HeaderValue, Method, StatusCode, header},
     response::Response,
 };
-use service::registry::{BlobSource, Registry, RegistryCaller, referenced_digests, registry_error, unknown_blob};
+use service::images::registry::{BlobSource, Registry, RegistryCaller, referenced_digests, registry_error, unknown_blob};
 use sha2::{Digest as _, Sha256};
 
 /// Handles `GET` and `HEAD` of a blob, including range requests.

@@ -13,8 +13,8 @@ use axum::{
 };
 use futures_util::future::BoxFuture;
 use serde::Deserialize;
-use service::{
-    images::SECOND_COPY_TIMEOUT,
+use service::images::{
+    SECOND_COPY_TIMEOUT,
     registry::{BlobSource, ManifestCopy, Registry, referenced_digests, unknown_blob},
 };
 use std::{collections::BTreeMap, time::Duration};

@@ -12,7 +12,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use base::supervise::Scope;
-use service::registry::registry_error;
+use service::images::registry::registry_error;
 use std::{
     net::{IpAddr, SocketAddr},
     sync::Arc,

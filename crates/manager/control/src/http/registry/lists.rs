@@ -9,7 +9,7 @@ use axum::{
 };
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::json;
-use service::registry::{Registry, RegistryCaller};
+use service::images::registry::{Registry, RegistryCaller};
 use wire::server::Json;
 
 /// The maximum number of entries in one response. The client may ask for fewer.

@@ -11,7 +11,7 @@ use axum::{
     http::{HeaderName, HeaderValue, Method, StatusCode, header},
     response::{IntoResponse, Response},
 };
-use service::registry::{PushedManifest, Registry, RegistryCaller, referenced_digests, registry_error};
+use service::images::registry::{PushedManifest, Registry, RegistryCaller, referenced_digests, registry_error};
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeSet;
 

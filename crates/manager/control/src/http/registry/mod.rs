@@ -36,7 +36,7 @@ use axum::{
 };
 use base::supervise::Scope;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use service::registry::{Action, Registry, RegistryCaller, RegistryChange, registry_error, unknown_blob};
+use service::images::registry::{Action, Registry, RegistryCaller, RegistryChange, registry_error, unknown_blob};
 use std::net::SocketAddr;
 use wire::server::{ApiError, Body as Given, Breaker, Certificate, Json, RegistryError};
 

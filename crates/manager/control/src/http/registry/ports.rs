@@ -3,7 +3,7 @@
 use api::Result;
 use axum::Router;
 use base::supervise::Scope;
-use service::registry::Registry;
+use service::images::registry::Registry;
 use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 use wire::server::{Listener, bind, serve_plain_on};
 

@@ -11,7 +11,7 @@ use axum::{
     http::{HeaderValue, Method, StatusCode, header},
 };
 use serde::Deserialize;
-use service::registry::{Registry, RegistryCaller};
+use service::images::registry::{Registry, RegistryCaller};
 
 #[derive(Default, Deserialize)]
 struct StartQuery {

@@ -19,7 +19,7 @@ use axum::{
     response::Response,
     routing,
 };
-use service::backups::Backups;
+use service::storage::backups::Backups;
 use wire::server::{ApiError, Json};
 
 /// The OpenAPI operations of these routes.

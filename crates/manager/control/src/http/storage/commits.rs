@@ -21,7 +21,7 @@ use axum::{
     response::{IntoResponse as _, Response},
     routing::{delete, get, post},
 };
-use service::commits::{Accepted, Commits, SnapshotRestoreQuery};
+use service::workloads::commits::{Accepted, Commits, SnapshotRestoreQuery};
 use wire::server::{ApiError, Body, Json};
 
 pub fn routes() -> Router<ApiState> {

@@ -17,7 +17,7 @@ use axum::{
     extract::{Query, State},
     routing::post,
 };
-use service::image_updates::ImageUpdates;
+use service::images::updates::ImageUpdates;
 use wire::server::{Body, Json};
 
 pub fn routes() -> Router<ApiState> {

@@ -26,9 +26,9 @@ use futures_util::TryStreamExt as _;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use service::{
-    agents::with_server_name,
     images::{ExportSource, Images, Started},
-    prune::Prune,
+    infrastructure::agents::with_server_name,
+    workloads::prune::Prune,
 };
 use std::collections::BTreeMap;
 use tokio::{io::AsyncRead, sync::mpsc};

@@ -12,7 +12,7 @@ use axum::{
     extract::{Query, State},
     routing,
 };
-use service::prune::Prune;
+use service::workloads::prune::Prune;
 use wire::server::{Body, Json};
 
 /// The OpenAPI operations of these routes.

@@ -7,7 +7,7 @@ use axum::{
     extract::{Path, Query},
     routing::post,
 };
-use service::volumes::SharedStorage;
+use service::storage::volumes::SharedStorage;
 use wire::server::{Body, Json};
 
 pub fn routes() -> Router<ApiState> {

@@ -24,7 +24,7 @@ use axum::{
 use futures_util::TryStreamExt as _;
 use schemars::JsonSchema;
 use serde::Deserialize;
-use service::volumes::{Selector, Volumes};
+use service::storage::volumes::{Selector, Volumes};
 use tokio_util::io::StreamReader;
 use wire::server::{Body, Json};
 

@@ -3,7 +3,7 @@
 use crate::http::{ApiState, scoped::InScope};
 use api::resource::autoscaler::{AutoscalerView, STATUS_PATH};
 use axum::{Router, extract::State, routing::get};
-use service::autoscale::Autoscalers;
+use service::workloads::autoscale::Autoscalers;
 use wire::server::Json;
 
 pub fn routes() -> Router<ApiState> {

@@ -21,8 +21,8 @@ use axum::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 use service::{
-    containers::{Containers, Selection},
-    scoped::{ScopedCluster, ScopedState},
+    state::scoped::{ScopedCluster, ScopedState},
+    workloads::containers::{Containers, Selection},
 };
 use wire::server::{ApiError, Body, Json};
 

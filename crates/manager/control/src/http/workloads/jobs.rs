@@ -20,9 +20,11 @@ use axum::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 use service::{
-    jobs::{Jobs, Listed, PutJobRequest, StateChange},
-    scoped::{ScopedCluster, ScopedState},
-    updates::Interest,
+    state::{
+        scoped::{ScopedCluster, ScopedState},
+        updates::Interest,
+    },
+    workloads::jobs::{Jobs, Listed, PutJobRequest, StateChange},
 };
 use wire::server::{ApiError, Body, Json};
 

@@ -8,7 +8,7 @@ use crate::http::{
 };
 use api::view::{LaunchRequest, LaunchResponse, LaunchWorkload};
 use axum::{Router, extract::Query, routing};
-use service::launch::Launch;
+use service::workloads::launch::Launch;
 use wire::server::Json;
 
 /// The OpenAPI operations of these routes.

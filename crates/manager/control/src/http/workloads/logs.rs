@@ -14,7 +14,7 @@ use axum::{
     response::Response,
     routing,
 };
-use service::instances::Instances;
+use service::workloads::instances::Instances;
 use wire::{
     identity::Principal,
     server::{ApiError, ndjson},

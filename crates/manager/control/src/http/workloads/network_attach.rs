@@ -6,7 +6,7 @@ use api::{Name, path, project::ObjectNames as _, resource::network::DEFAULT, spe
 use axum::{Router, extract::Query, routing::post};
 use schemars::JsonSchema;
 use serde::Deserialize;
-use service::containers::{Containers, StaticAddress};
+use service::workloads::containers::{Containers, StaticAddress};
 use std::net::Ipv4Addr;
 use wire::server::{Body, Json};
 

@@ -6,7 +6,7 @@ use api::{path, view::ChangeSummary};
 use axum::{Router, extract::Query, routing::post};
 use schemars::JsonSchema;
 use serde::Deserialize;
-use service::containers::Containers;
+use service::workloads::containers::Containers;
 use wire::server::{Body, Json};
 
 /// A request to publish or unpublish a port of a container or job.

@@ -16,7 +16,7 @@ use axum::{
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
-use service::instances::{Destination, Instances, SIGKILL, authorise_command};
+use service::workloads::instances::{Destination, Instances, SIGKILL, authorise_command};
 use wire::{
     identity::Principal,
     server::{ApiError, Body, Json},

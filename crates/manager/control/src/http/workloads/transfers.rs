@@ -18,7 +18,7 @@ use axum::{
     response::{IntoResponse as _, Response},
     routing::{get, post},
 };
-use service::{scoped::ScopedCluster, transfers::Transfers};
+use service::{state::scoped::ScopedCluster, workloads::transfers::Transfers};
 use wire::server::{ApiError, Json};
 
 pub fn routes() -> Router<ApiState> {

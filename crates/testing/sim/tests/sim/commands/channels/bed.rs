@@ -9,7 +9,7 @@ use api::{
 use base::supervise::Scope;
 use cluster::{Cluster, clock, keyring, sample};
 use serde_json::{Value, json};
-use service::webhooks::Webhooks;
+use service::monitoring::webhooks::Webhooks;
 use sim::os;
 use std::time::Duration;
 

@@ -167,7 +167,7 @@ fn a_manager_without_a_store_retries_reminds_and_ends_after_the_resolution() {
             sleep(MINUTE).await;
             refusal.set(None);
         };
-        tokio::join!(service::webhooks::send_without_store(&state, bed.cluster.keys(), published), outage);
+        tokio::join!(service::monitoring::webhooks::send_without_store(&state, bed.cluster.keys(), published), outage);
         assert_eq!((told(&ops).as_str(), bed.cluster.commits()), ("firing web, reminder web, resolved web", commits));
     });
 }

@@ -1,0 +1,176 @@
+//! The first steps of an installation: obtain the app's images, and create all its containers in one commit with its record.
+
+use super::{
+    Apps,
+    data::{Created, Data, Obtained, Private},
+    managed::{self, Managed, Site},
+    record,
+    request::{InstallRequest, colocation_notes, has_several_servers},
+};
+use crate::{
+    deployments::stacks::{Change, Owner, Purpose, random_alphanumeric},
+    images::apps::ProgressSender,
+};
+use api::{
+    ClusterState, Error, Result,
+    cluster::app::{AppRecord, GetProgress, Origin},
+    operation::OperationProgress,
+    spec::ContainerSpec,
+    stack::StackRequest,
+};
+use base::sync::IgnorePoison as _;
+use catalogue::{ConfiguredPart, Installation, Part};
+use cluster::clock;
+use operation::Context;
+use std::collections::BTreeMap;
+use tokio::sync::mpsc;
+
+/// An installation that has not created anything yet.
+pub struct Creation<'a> {
+    apps: &'a Apps,
+    ctx: &'a Context<Data>,
+    wanted: InstallRequest,
+    progress: ProgressSender,
+    /// Whether the installation ends when the receiver of `progress` is gone.
+    needs_client: bool,
+}
+
+impl<'a> Creation<'a> {
+    pub fn new(apps: &'a Apps, ctx: &'a Context<Data>, data: &Data) -> Result<Self> {
+        let request = ctx.secret::<Private>()?.unwrap_or_default().added_to(data.request.clone());
+        // A new manager has no stream for a client of its predecessor. That client sends its request again.
+        let client = data.client.as_ref().and_then(|key| apps.local.clients.lock().ignore_poison().get(key).cloned());
+        let progress = client.unwrap_or_else(|| mpsc::channel(1).0);
+        Ok(Self { apps, ctx, wanted: InstallRequest::new(&data.name, request)?, progress, needs_client: data.client.is_some() })
+    }
+
+    /// Runs work that fails as soon as the waiting client has disconnected.
+    async fn while_connected<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
+        tokio::select! {
+            biased;
+            () = self.progress.closed(), if self.needs_client => {
+                Err(Error::failed(format!("the client that requested {} has disconnected", self.wanted.name)))
+            }
+            outcome = work => outcome,
+        }
+    }
+
+    async fn tell(&self, line: GetProgress) {
+        let _ = self.progress.send(line).await;
+    }
+
+    /// Pulls or builds the images that the installation needs, and records where they came from.
+    pub async fn obtain_images(&self) -> Result<()> {
+        let obtained = self.while_connected(Box::pin(self.obtain())).await?;
+        self.ctx.update(|data| data.obtained = Some(obtained.clone())).await
+    }
+
+    /// Obtains the image for each of the app's containers that does not exist yet. A container that was installed before keeps
+    /// its image source: upstream or packages.
+    async fn obtain(&self) -> Result<Obtained> {
+        let state = self.apps.cluster.state();
+        let order = self.wanted.order(&state);
+        let parts = order.parts()?;
+        let existing = order.existing_containers(&parts, |name| state.containers.contains_key(name))?;
+        let mut obtained = Obtained { previous: order.record.map(|record| record.generation), existing, ..Obtained::default() };
+        let provider = self.apps.stacks.images.provider(self.ctx.actor(), &self.wanted.request.logins, &self.progress);
+        for part in parts {
+            self.ctx.progress(OperationProgress::message(format!("obtain the image of {}", part.app.id)));
+            let origin = order.origin(&part)?;
+            let exists = obtained.existing.contains(&part.container);
+            let is_packaged = if exists { origin == Some(Origin::Packages) } else { provider.obtain(&part.app, origin).await? };
+            obtained.from_packages.extend(is_packaged.then_some(part.container));
+        }
+        let mut exposure = order.exposure()?;
+        let host = exposure.hosts.pop().filter(|_| exposure.site);
+        if let Some(host) =
+            host.filter(|host| managed::webserver(&self.apps.cluster.state(), self.wanted.name.project(), host).is_none())
+        {
+            self.ctx.progress(OperationProgress::message("obtain the image of the web server"));
+            self.tell(GetProgress::Note(format!("{host} gets a new web server, which further apps will share"))).await;
+            obtained.web_server = Some(provider.image(self.wanted.catalogue.find("nginx")?, Some(Origin::Packages)).await?);
+        }
+        Ok(obtained)
+    }
+
+    /// Stores the app's record and creates its containers and managed services, in one commit.
+    pub async fn create(&self, obtained: &Obtained) -> Result<()> {
+        let (Apps { cluster, stacks, .. }, actor, state) = (self.apps, self.ctx.actor(), self.apps.cluster.state());
+        let objects = AppObjects::new(&state, &self.wanted.order(&state), obtained)?;
+        let (record, here, options) = (&objects.record, actor.server(&state), StackRequest::default());
+        let mut change = Change::new(Owner::App(record), &options, Purpose::Apply);
+        let prepared = self.while_connected(Box::pin(async {
+            self.tell(GetProgress::Begun { generation: record.generation, secrets: objects.secrets.clone() }).await;
+            for spec in &objects.requested {
+                stacks.containers.prepare_create(spec).await;
+            }
+            let state = cluster.state_with_liveness().await;
+            let placed = record::place_containers(&state, &objects.requested, here.as_ref(), clock::now())?;
+            let items = placed.iter().map(|spec| objects.managed.item(spec)).collect();
+            stacks.prepare(actor, &mut change, items, false).await.map(|()| placed)
+        }));
+        let placed = prepared.await?;
+        let committed = self.ctx.transact(|txn, data| {
+            let (before, site) = (txn.state(), objects.managed.site.as_ref());
+            record::admit(&before, record)?;
+            stacks.stage_items(txn, &change)?;
+            // The web server is shared with other apps, so this one does not own it.
+            site.iter().try_for_each(|site| site.stage_publish(txn, cluster, &record::reference(&record.name)))?;
+            let exists = |volume: &&String| !admit::volume::views_named(&before, volume).is_empty();
+            let earlier_volumes = record::volumes_of(record).filter(exists).cloned().collect();
+            let created = Created::of(&txn.state(), record, site.map(|site| site.host.clone()))?;
+            data.created = created.map(|created| Created { earlier_volumes, ..created });
+            Ok(())
+        });
+        committed.await?;
+        for message in colocation_notes(&objects.requested, &placed) {
+            self.tell(GetProgress::Note(message)).await;
+        }
+        self.tell(GetProgress::Made(placed.into_iter().map(|spec| spec.name).collect())).await;
+        Ok(())
+    }
+}
+
+/// Everything that is written to the store for an app.
+struct AppObjects {
+    record: AppRecord,
+    requested: Vec<ContainerSpec>,
+    managed: Managed,
+    /// The passwords that were generated for the main container.
+    secrets: BTreeMap<String, String>,
+}
+
+impl AppObjects {
+    fn new(state: &ClusterState, order: &Installation<'_>, obtained: &Obtained) -> Result<Self> {
+        if order.record.map(|record| record.generation) != obtained.previous {
+            return Err(record::overtaken(order.name));
+        }
+        let with_origin = |part: Part| Part { packages: obtained.from_packages.contains(&part.container), ..part };
+        let mut parts =
+            order.resolve_settings(order.parts()?.into_iter().map(with_origin).collect(), &mut random_alphanumeric)?;
+        let mut managed = Managed { site: site(order, parts.last(), obtained)?, ..Managed::default() };
+        for one in &mut parts {
+            managed.databases.extend(managed::database(state, one, order.record).map(|db| (one.part.container.clone(), db)));
+        }
+        let requested = order.containers(&parts, &obtained.existing, has_several_servers(state))?;
+        let secrets = parts.last().map(ConfiguredPart::generated_secrets).unwrap_or_default();
+        Ok(Self { record: record::admit(state, &order.record(&parts, &requested))?, requested, managed, secrets })
+    }
+}
+
+/// Returns the web site that routes to the app, if it has one.
+fn site(order: &Installation<'_>, main: Option<&ConfiguredPart>, obtained: &Obtained) -> Result<Option<Site>> {
+    let mut exposure = order.exposure()?;
+    let (Some(host), Some(main), true) = (exposure.hosts.pop(), main, exposure.site) else { return Ok(None) };
+    let packaged = main.part.app.packaged().and_then(|app| app.web);
+    let port = packaged.filter(|_| main.part.packages).or(main.part.app.web).or(packaged).unwrap_or(80);
+    let (backend, acme) = (format!("{}.app:{port}", order.name), order.request.acme.clone());
+    Ok(Some(Site {
+        project: order.name.project(),
+        host,
+        backend,
+        https: exposure.https,
+        acme,
+        image: obtained.web_server.clone(),
+    }))
+}

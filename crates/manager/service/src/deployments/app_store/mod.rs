@@ -1,0 +1,195 @@
+//! Apps installed from the app store. Their records are retained, so that an app can be installed again with its data and
+//! passwords.
+//!
+//! `catalogue` decides what an app consists of, and `stacks` stores, awaits and removes those objects. They are created in the
+//! same commit as the app's record, so the app exists completely or not at all, even after a crash. An update of a record must
+//! have the next generation, and a record cannot be deleted while its containers exist.
+
+mod create;
+mod data;
+mod install;
+mod managed;
+mod procedure;
+mod record;
+mod request;
+mod supervise;
+#[cfg(test)]
+mod tests;
+
+pub use install::InstallStream;
+
+use crate::{
+    deployments::stacks::Stacks,
+    images::{
+        apps::{ProgressSender, catalogue},
+        stream_task,
+    },
+};
+use admit::Actor;
+use api::{
+    ClusterState, Error, Name, Result,
+    cluster::{
+        app::{AppImageRequest, AppPart, AppRecord, GetProgress, Origin},
+        server::Liveness,
+    },
+    collections::CollectMap as _,
+    image::ImageProgress,
+    object::{ObjectRef, WithMetadata},
+    project::{ProjectScope, local_name},
+    view::ChangeSummary,
+    volume::Volume,
+};
+use base::supervise::Scope;
+use catalogue::Packages;
+use cluster::{Cluster, Transaction};
+use operation::Operations;
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
+};
+use tokio::sync::mpsc;
+
+/// The handle through which apps are installed and deleted. It is also the procedure of installations. Cheap to clone.
+#[derive(Clone)]
+pub struct Apps {
+    pub(crate) cluster: Cluster,
+    pub(crate) operations: Operations,
+    pub(crate) stacks: Stacks,
+    pub(crate) scope: Scope,
+    pub(crate) local: Arc<Local>,
+}
+
+/// The state that exists only in this manager's memory.
+#[derive(Default)]
+pub(crate) struct Local {
+    /// The progress streams of the clients that wait for an installation, by the key in the operation's data.
+    clients: Mutex<BTreeMap<String, ProgressSender>>,
+}
+
+impl Apps {
+    /// Returns the installed apps, without their secrets.
+    pub fn list(&self, scope: ProjectScope) -> Vec<WithMetadata<AppRecord>> {
+        let state = self.cluster.state();
+        scope.entries(&state.apps).map(|(_, record)| with_metadata(&state, record.without_secrets())).collect()
+    }
+
+    /// Returns an installed app, with its secrets.
+    pub fn show(&self, name: &Name) -> Result<WithMetadata<AppRecord>> {
+        let state = self.cluster.state();
+        Ok(with_metadata(&state, record::find(&state, name)?.as_ref().clone()))
+    }
+
+    /// Stores the record of an app whose containers the client creates itself.
+    pub async fn put_record(&self, actor: &Actor, name: &Name, record: &AppRecord, dry_run: bool) -> Result<ChangeSummary> {
+        if record.name != *name {
+            return Err(Error::usage(format!("the record is of app {}, not of {name}", record.name)));
+        }
+        let stored = self.cluster.transact(actor, dry_run, |txn| {
+            let state = txn.state();
+            if state.apps.get(name).is_some_and(|stored| stored.making.is_some()) {
+                return Err(
+                    Error::conflict(format!("app {name} is being installed")).hint("repeat the request when that is done")
+                );
+            }
+            txn.note(format!("remember app {name}"));
+            // Clear the installation marker (`making`). Only the manager may set it, because a failed installation removes
+            // containers and volumes.
+            txn.put(&record::admit(&state, &AppRecord { making: None, ..record.clone() })?)
+        });
+        stored.await
+    }
+
+    /// Deletes an app's record and its site, and its volumes unless they are to be kept.
+    pub async fn delete(&self, actor: &Actor, name: &Name, keep_volumes: bool, dry_run: bool) -> Result<ChangeSummary> {
+        let record = record::find_unused_record(&self.cluster.cached(), name)?;
+        if !dry_run && !keep_volumes {
+            self.remove_volumes(actor, &record, &[]).await?;
+        }
+        let deleted = self.cluster.transact(actor, dry_run, |txn| {
+            let now = record::find_unused_record(&txn.cached(), name)?;
+            if now.generation != record.generation {
+                return Err(Error::conflict(format!("app {name} is being installed by another request")));
+            }
+            txn.note(format!("forget app {name}"));
+            managed::stage_unpublish(txn, name)?;
+            stage_disown(txn, name)?;
+            txn.remove(&now)
+        });
+        deleted.await
+    }
+
+    /// Pulls or builds an app's image. The last line of the progress stream is the image, or its source for a job or a dry run.
+    pub fn stream_image(&self, actor: &Actor, request: AppImageRequest, dry_run: bool) -> Result<mpsc::Receiver<GetProgress>> {
+        let mut app = catalogue(&request.files)?.find(&request.app).map_err(Error::from)?.clone();
+        if let Some((packages, asked)) = app.packages.as_mut().zip(request.release) {
+            let unknown =
+                || Error::usage(format!("images are made from {}, not from {asked:?}", Packages::RELEASES.join(" or ")));
+            packages.release = Packages::RELEASES.into_iter().find(|release| *release == asked).ok_or_else(unknown)?;
+        }
+        let logins = request.login.into_iter().map(|login| (app.image.clone(), login)).collect_map();
+        let source = |is_packaged| if is_packaged { Origin::Packages } else { Origin::Image };
+        let (state, job) = (
+            self.cluster.state(),
+            request
+                .job
+                .map(|job| api::project::LocalName::parse("job", job.as_str())?.stored(actor.scope.project()))
+                .transpose()?,
+        );
+        let running = job.as_ref().and_then(|job| state.jobs.get(job)?.template.containers.first());
+        let before = running.map(|container| source(local_name(&container.image.name).starts_with("app/")));
+        let from = catalogue::choose_origin(&app, request.dependency, request.from, job.as_ref().zip(before))?;
+        let (apps, actor) = (self.clone(), actor.clone());
+        Ok(stream_task(&self.scope, GetProgress::Failed, move |progress| async move {
+            if dry_run {
+                return Ok(GetProgress::Chosen(from.unwrap_or(Origin::Image)));
+            }
+            let provider = apps.stacks.images.provider(&actor, &logins, &progress);
+            if job.is_some() {
+                return provider.obtain(&app, from).await.map(source).map(GetProgress::Chosen);
+            }
+            let name = provider.image(&app, from).await?;
+            let image = admit::image::find(&apps.cluster.state(), &name)?.clone();
+            Ok(GetProgress::Image { name, progress: ImageProgress::Done { image: Box::new(image) } })
+        }))
+    }
+
+    /// Deletes an app's volumes, except those in `kept`. Skips servers that have left the cluster.
+    async fn remove_volumes(&self, actor: &Actor, record: &AppRecord, kept: &[String]) -> Result<()> {
+        let volumes = &self.stacks.volumes;
+        for part in &record.parts {
+            let servers = data_servers(&self.cluster.state(), part);
+            for name in part.volumes.keys().filter(|name| !servers.is_empty() && !kept.contains(name)) {
+                if self.cluster.state().volumes.contains_key(name) {
+                    Box::pin(volumes.delete_volume(actor, name, None, false)).await?;
+                    continue;
+                }
+                let gone = volumes.destroy_data(&Volume { name: name.clone(), ..Volume::default() }, &servers).await;
+                gone.map_err(|error| Error { message: format!("volume {name}: {}", error.message), ..error })?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn with_metadata(state: &ClusterState, record: AppRecord) -> WithMetadata<AppRecord> {
+    WithMetadata { metadata: state.metadata_of(&record::reference(&record.name)), object: record }
+}
+
+/// Returns the servers that may have the volumes of one of an app's containers.
+fn data_servers(state: &ClusterState, part: &AppPart) -> Vec<Name> {
+    // The server of a newly created container may not be recorded yet, so all live servers are tried. A managed database also
+    // leaves data on the servers of its replicas and former primaries.
+    let is_anywhere =
+        part.server.is_none() || part.volumes.contains_key(&api::primitives::name::database_volume(&part.container));
+    let is_home =
+        |server: &&Name| part.server.as_ref() == Some(*server) || is_anywhere && state.liveness(server) == Liveness::Alive;
+    state.servers.keys().filter(is_home).cloned().collect()
+}
+
+/// Removes an app as the owner of the objects that outlive it, such as a container that its record no longer lists.
+fn stage_disown(txn: &mut Transaction, name: &Name) -> Result<()> {
+    let (state, app) = (txn.state(), record::reference(name));
+    let is_app = |owner: &ObjectRef| (owner.kind, &owner.name) == (app.kind, &app.name);
+    let mut owned = state.metadata.values().filter(|metadata| metadata.owner.as_ref().is_some_and(is_app));
+    owned.try_for_each(|owned| txn.edit_metadata(&owned.reference(), |metadata| metadata.owner = None))
+}

@@ -1,0 +1,7 @@
+//! The machines of the cluster: its servers, managers and fleets, the connections to agents, and upgrades of Roost.
+
+pub mod agents;
+pub mod cluster_upgrade;
+pub mod fleets;
+pub mod managers;
+pub mod servers;

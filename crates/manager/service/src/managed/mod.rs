@@ -1,0 +1,6 @@
+//! Managed services: databases, web servers with their sites, load balancers and floating IPs.
+
+pub mod databases;
+pub mod managed_services;
+pub mod provision;
+pub mod sites;

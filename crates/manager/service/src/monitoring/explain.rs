@@ -1,0 +1,51 @@
+//! Explains the state of a container or job, for `roost why`.
+
+use crate::{storage::volumes::Volumes, workloads::autoscale::Autoscalers};
+use admit::{Actor, Verb};
+use api::{
+    ClusterState, Name, Result, Target,
+    project::ProjectScope,
+    resource::{Kind, Manifest},
+    view::Explanation,
+};
+use cluster::{Cluster, clock};
+
+/// Combines the planner's explanation with what the manager knows about storage and load.
+#[derive(Clone)]
+pub struct Explainer {
+    cluster: Cluster,
+    volumes: Volumes,
+    autoscalers: Autoscalers,
+}
+
+impl Explainer {
+    pub fn new(cluster: &Cluster, volumes: &Volumes, autoscalers: &Autoscalers) -> Self {
+        Self { cluster: cluster.clone(), volumes: volumes.clone(), autoscalers: autoscalers.clone() }
+    }
+
+    pub fn why(&self, actor: &Actor, target: &Target) -> Result<Explanation> {
+        let state = self.cluster.state();
+        // Any other target is a server, a share or a pool, which are the whole cluster's.
+        let is_workload = state.containers.contains_key(&target.name) || state.jobs.contains_key(&target.name);
+        let wait = manifest_wait(&state, &target.name);
+        if let Some(cause) = wait.filter(|_| !is_workload && !state.servers.contains_key(&target.name)) {
+            let answer = format!("{} has not been created, because its manifest waits", target.name);
+            return Ok(Explanation::new(answer, vec![cause.to_owned()], Some("see: roost manifest list".to_owned())));
+        }
+        if !is_workload && actor.may(Verb::Inspect).is_err() {
+            return Err(admit::target::no_container(&state, target));
+        }
+        let explanation = plan::storage::shared::explain(&state, target, plan::why(&state, target, clock::now()))?;
+        let mut explanation = self.autoscalers.explain(&state, target, explanation);
+        explanation.facts.extend(wait.filter(|_| is_workload).map(|cause| format!("a change of its manifest waits: {cause}")));
+        Ok(self.volumes.add_problems(&state, target, explanation))
+    }
+}
+
+/// Returns why the manifest that defines a job waits.
+fn manifest_wait<'a>(state: &'a ClusterState, job: &Name) -> Option<&'a str> {
+    state.records.in_scope(Kind::Manifest, ProjectScope::One(job.project())).find_map(|record| {
+        let wait = Manifest::of(record)?.waiting.as_ref()?;
+        (wait.job.as_ref()?.0 == *job).then_some(wait.message.as_str())
+    })
+}

@@ -1,0 +1,9 @@
+//! Reads and writes that apply to objects of many kinds: views, metadata, watches, operations and resources.
+
+pub mod objects;
+pub mod operations;
+pub mod records;
+pub mod resources;
+pub mod scoped;
+pub mod updates;
+pub mod view;

@@ -1,0 +1,5 @@
+//! Users' data: volumes, backups, and conflicts between data and the cluster's record of it.
+
+pub mod backups;
+pub mod data_conflicts;
+pub mod volumes;

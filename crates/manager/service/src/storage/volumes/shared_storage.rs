@@ -1,0 +1,155 @@
+//! Creates and changes shares and pools. The servers are checked before anything is stored, so a missing package or a wrong path
+//! leaves nothing behind.
+
+use super::{records::volume_key, volume_ref};
+use crate::infrastructure::agents::{self, Agents};
+use admit::{Actor, container::check_server_alive, references::no_resource};
+use api::{
+    ClusterState, Error, Name, Result, Timestamp,
+    cluster::event::EventReason,
+    object::ObjectRef,
+    resource::{Kind, Record, Spec, pool::Promotion, share::Export},
+    view::ChangeSummary,
+    volume::{
+        Driver, Storage, Volume,
+        shared_storage::{CHECK_PATH, Check, Source},
+    },
+};
+use cluster::{Cluster, Transaction};
+use futures_util::future::try_join_all;
+use std::sync::Arc;
+use tokio::sync::Mutex;
+
+/// The shares and pools of the cluster. Cheap to clone.
+#[derive(Clone)]
+pub struct SharedStorage {
+    cluster: Cluster,
+    agents: Agents,
+    /// Ports are chosen and directories are claimed before the commit, so two changes must not overlap.
+    changing: Arc<Mutex<()>>,
+}
+
+impl SharedStorage {
+    pub fn new(cluster: &Cluster, agents: &Agents) -> Self {
+        Self { cluster: cluster.clone(), agents: agents.clone(), changing: Arc::default() }
+    }
+
+    /// Stores the record of a share or pool. The closure `next` builds that record from the current cluster state.
+    pub async fn put(
+        &self,
+        actor: &Actor,
+        dry_run: bool,
+        next: impl Fn(&ClusterState) -> Result<Record> + Sync,
+    ) -> Result<ChangeSummary> {
+        let _turn = self.changing.lock().await;
+        self.cluster.wait_for_reports().await;
+        let state = self.cluster.state_with_liveness().await;
+        let mut record = plan::storage::shared::admit(&state, next(&state)?)?;
+        let found = self.check_servers(&state, &record, false).await?;
+        if !dry_run {
+            self.check_servers(&state, &record, true).await?;
+        }
+        if let (Spec::Share(share), Some(export), 1) = (&mut record.spec, found.into_iter().next(), record.generation) {
+            share.export = export;
+        }
+        let changed = self.cluster.transact(actor, dry_run, |txn| {
+            let (name, now) = (&record.name, txn.state());
+            if plan::storage::shared::find(&now, name) != plan::storage::shared::find(&state, name) {
+                return Err(Error::conflict(format!("{name} was changed meanwhile"))
+                    .with_reason(api::Reason::Outdated)
+                    .hint("check its current state, and repeat the command"));
+            }
+            plan::storage::shared::admit(&now, next(&now)?)?;
+            stage_record(txn, &record)
+        });
+        changed.await
+    }
+
+    /// Makes another server the master of a pool.
+    pub async fn promote(&self, actor: &Actor, name: &Name, asked: &Promotion, dry_run: bool) -> Result<ChangeSummary> {
+        self.cluster.wait_for_reports().await;
+        let changed = self.cluster.transact(actor, dry_run, |txn| {
+            let state = txn.state();
+            let Some(before @ Record { spec: Spec::Pool(pool), .. }) = plan::storage::shared::find(&state, name) else {
+                return Err(no_resource(&state, Kind::Pool, name));
+            };
+            let pool = plan::storage::shared::promote(&state, name, pool, asked)?;
+            let master = pool.master_part().map(ToString::to_string).unwrap_or_default();
+            txn.note(format!("make {master} the master of pool {name}"));
+            txn.event(ObjectRef::new(Kind::Pool, name), EventReason::FailedOver, "has a new master");
+            let changed = txn.now().max(Timestamp(before.changed.0 + 1));
+            txn.put(&Record { spec: pool.into(), generation: before.generation + 1, changed, ..before.without_history() })
+        });
+        changed.await
+    }
+
+    /// Asks the servers to check each new directory and each new client. With `claim`, they also claim the directories.
+    async fn check_servers(&self, state: &ClusterState, record: &Record, claim: bool) -> Result<Vec<Export>> {
+        let Some(source) = record.spec.storage_source() else { return Ok(Vec::new()) };
+        let before = plan::storage::shared::find(state, &record.name).and_then(|before| before.spec.storage_source());
+        let (known, mut asked) = (before.as_ref().map(Source::directories).unwrap_or_default(), Vec::new());
+        for place in source.directories() {
+            let check = Check::Directory {
+                driver: source.driver(),
+                source: record.name.clone(),
+                path: place.path.to_owned(),
+                port: place.port,
+                claim,
+            };
+            if !known.contains(&place) {
+                asked.push(self.check_server(state, place.server, Some(check)));
+            }
+        }
+        if let Source::Share(share) = &source {
+            for (server, access) in &share.clients {
+                if !matches!(&before, Some(Source::Share(old)) if old.clients.get(server) == Some(access)) {
+                    asked.push(self.check_server(state, server, share.is_mounted_on(server).then_some(Check::Client)));
+                }
+            }
+        }
+        try_join_all(asked).await
+    }
+
+    async fn check_server(&self, state: &ClusterState, server: &Name, check: Option<Check>) -> Result<Export> {
+        check_server_alive(state, server)?;
+        let spec = &state.servers[server];
+        plan::storage::shared::check_directly_reachable(spec)?;
+        let Some(check) = check else { return Ok(Export::default()) };
+        let answer = self.agents.client(spec)?.post(CHECK_PATH, &check).await;
+        answer.map_err(|error| {
+            agents::with_server_name(server, Error { message: format!("server {server}: {}", error.message), ..error })
+        })
+    }
+}
+
+/// Stages a share or pool. A new share comes with a volume that covers its whole directory.
+fn stage_record(txn: &mut Transaction, record: &Record) -> Result<()> {
+    let (kind, name, state) = (record.spec.kind(), &record.name, txn.state());
+    let before = plan::storage::shared::find(&state, name);
+    if before.is_some_and(|before| before.spec == record.spec) {
+        txn.note(format!("{} {name} needs no change", kind.as_str()));
+        return Ok(());
+    }
+    let verb = if before.is_some() { "change" } else { "make" };
+    txn.note(format!("{verb} {} {name}", kind.as_str()));
+    txn.put(record)?;
+    if kind != Kind::Share || before.is_some() {
+        return Ok(());
+    }
+    let storage = Storage { driver: Driver::Nfs, source: Some(name.clone()), ..Storage::default() };
+    txn.put(&Volume { name: name.to_string(), created: record.created, storage, epoch: 1, ..Volume::default() })?;
+    txn.set_owner(&volume_ref(name.as_str()), &ObjectRef::new(kind, name))
+}
+
+/// Stages the deletion of the records of the volumes in a share or pool. Their data stays on its disks.
+pub fn stage_delete_volume_records(txn: &mut Transaction, kind: Kind, name: &Name, force: bool) -> Result<()> {
+    let state = txn.state();
+    for volume in plan::storage::shared::volumes(&state, name) {
+        if !force && !volume.storage.is_whole_share(&volume.name) {
+            return Err(Error::conflict(format!("{} {name} has the volume {}", kind.as_str(), volume.name))
+                .hint("delete its volumes first, or add --force to forget them"));
+        }
+        txn.delete(volume_key(&volume.name))?;
+    }
+    Ok(())
+}
