@@ -2,13 +2,13 @@
 
 use base::supervise::Scope;
 use cluster::Cluster;
-use service::deployments::autopilot::Applications;
+use service::deployments::autopilot::Autopilot;
 use std::time::Duration;
 
 /// The longest time between two passes. A change of any stack triggers a pass earlier.
 const PERIOD: Duration = Duration::from_secs(86_400);
 
-pub fn start(scope: &Scope, cluster: &Cluster, applications: Applications) {
+pub fn start(scope: &Scope, cluster: &Cluster, applications: Autopilot) {
     let cluster = cluster.clone();
     scope.component("git", async move {
         cluster.wait_for_reports().await;

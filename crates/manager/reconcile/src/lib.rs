@@ -5,7 +5,7 @@
 
 mod alerts;
 mod announce_address;
-mod apps;
+mod app_store;
 mod autoscale;
 mod backups;
 mod ca_rotation;
@@ -44,7 +44,7 @@ pub fn start(all: &Services) {
     ca_rotation::start(scope, cluster, &all.managers);
     cluster_upgrade::start(scope, cluster, agents, &all.managers);
     draining::start(scope, cluster, agents, discovery);
-    apps::start(scope, cluster);
+    app_store::start(scope, cluster);
     fleets::start(scope, cluster, &all.fleets);
     committed_images::start(scope, cluster, images);
     image_replication::start(scope, cluster, images);
@@ -54,7 +54,7 @@ pub fn start(all: &Services) {
     image_updates::start(scope, cluster, &all.image_updates());
     jobs::start(scope, cluster, &all.jobs);
     guards::start(scope, cluster, &all.traffic);
-    git::start(scope, cluster, all.applications());
+    git::start(scope, cluster, all.autopilot());
     ingresses::start(scope, cluster, &all.manifests);
     manifests::start(scope, cluster, &all.manifests);
     autoscale::start(scope, cluster, &all.autoscalers);

@@ -3,7 +3,8 @@
 use crate::{
     access::{projects::Projects, secret_keys::SecretKeys, sso::Sso, tokens::Tokens},
     deployments::{
-        app_store::{self, Apps},
+        app_store::{self, AppStore},
+        autopilot::{Autopilot, GitWork},
         stacks::Stacks,
     },
     discovery::{Discovery, service_catalogue::ServiceCatalogue},
@@ -111,7 +112,7 @@ pub struct Services {
     pub secret_keys: SecretKeys,
     pub databases: Databases,
     app_memory: Arc<app_store::Local>,
-    git_work: Arc<crate::deployments::autopilot::GitWork>,
+    git_work: Arc<GitWork>,
     pub manifests: Manifests,
 }
 
@@ -134,7 +135,7 @@ impl Services {
         let services = Self {
             alerts: Alerts::new(&cluster),
             app_memory: Arc::default(),
-            git_work: Arc::new(crate::deployments::autopilot::GitWork::new(repositories)),
+            git_work: Arc::new(GitWork::new(repositories)),
             assignments: Assignments::new(&cluster, &agents),
             heartbeats: Heartbeats::default(),
             report_bases: ReportBases::default(),
@@ -174,7 +175,7 @@ impl Services {
     /// Returns a runner that knows every kind of operation.
     fn procedures(&self) -> Runner {
         let runner = Runner::new(&self.operations)
-            .with(self.apps())
+            .with(self.app_store())
             .with(self.transfers.clone())
             .with(VolumeMove::new(&self.volumes))
             .with(self.launch())
@@ -195,7 +196,7 @@ impl Services {
         cluster::keyring::ensure_initialised(&self.cluster).await?;
         self.discovery.start(&self.cluster, &self.scope).await?;
         self.transfers.adopt().await?;
-        self.apps().adopt().await?;
+        self.app_store().adopt().await?;
         Rollout::adopt(&self.cluster).await?;
         self.runner.start(&self.scope);
         self.webhooks.start(&self.scope);
@@ -313,8 +314,8 @@ impl Services {
         }
     }
 
-    pub fn apps(&self) -> Apps {
-        Apps {
+    pub fn app_store(&self) -> AppStore {
+        AppStore {
             cluster: self.cluster.clone(),
             operations: self.operations.clone(),
             stacks: self.stacks(),
@@ -323,8 +324,8 @@ impl Services {
         }
     }
 
-    pub fn applications(&self) -> crate::deployments::autopilot::Applications {
-        crate::deployments::autopilot::Applications {
+    pub fn autopilot(&self) -> Autopilot {
+        Autopilot {
             cluster: self.cluster.clone(),
             operations: self.operations.clone(),
             images: self.images.clone(),

@@ -68,7 +68,7 @@ pub fn serve(router: Router, Sockets { local, remote }: Sockets, certificate: Ce
 /// Returns the whole API.
 pub fn api(services: &service::Services) -> Router {
     let state = ApiState::new(services);
-    let own = layers::git::with_git_urls(deprecated::with_old_paths(router(state.clone())), services.applications());
+    let own = layers::git::with_git_urls(deprecated::with_old_paths(router(state.clone())), services.autopilot());
     docker::with_docker_api(own, state)
 }
 

@@ -49,8 +49,8 @@ subjects! {
     operation::Operations: |all| all.operations.clone();
     service::infrastructure::agents::Agents: |all| all.agents.clone();
     service::monitoring::alerts::Alerts: |all| all.alerts.clone();
-    service::deployments::autopilot::Applications: |all| all.applications();
-    service::deployments::app_store::Apps: |all| all.apps();
+    service::deployments::autopilot::Autopilot: |all| all.autopilot();
+    service::deployments::app_store::AppStore: |all| all.app_store();
     service::workloads::autoscale::Autoscalers: |all| all.autoscalers.clone();
     service::storage::backups::Backups: |all| all.backups.clone();
     service::workloads::commits::Commits: |all| all.commits.clone();

@@ -1,8 +1,8 @@
 //! The screens for applications, stacks, sites, load balancers, apps, images and the network.
 
-mod application_actions;
-mod applications;
-mod apps;
+mod app_store;
+mod autopilot;
+mod autopilot_actions;
 mod balancers;
 mod images;
 mod network;
@@ -16,7 +16,7 @@ mod stack_editor;
 mod stacks;
 mod traffic;
 
-pub use application_actions::CREATE as CREATE_APPLICATION;
+pub use autopilot_actions::CREATE as CREATE_APPLICATION;
 pub use new_services::ADD_DATABASE;
 pub use stack_editor::deploy_button;
 
@@ -28,21 +28,21 @@ use web::Page;
 pub static SCREENS: &[Screen] = &[
     Screen { path: "/stacks", page: |cx| Box::pin(stacks::list(cx)) },
     Screen { path: "/stack", page: |cx| Box::pin(show_stack(cx)) },
-    Screen { path: "/applications", page: |cx| Box::pin(applications::list(cx)) },
+    Screen { path: "/applications", page: |cx| Box::pin(autopilot::list(cx)) },
     Screen { path: "/sites", page: |cx| Box::pin(sites::list(cx)) },
     Screen { path: "/site", page: |cx| Box::pin(sites::show(cx)) },
     Screen { path: "/balancers", page: |cx| Box::pin(balancers::list(cx)) },
     Screen { path: "/balancer", page: |cx| Box::pin(balancers::show(cx)) },
-    Screen { path: "/apps", page: |cx| Box::pin(apps::list(cx)) },
-    Screen { path: "/app", page: |cx| Box::pin(apps::show(cx)) },
+    Screen { path: "/apps", page: |cx| Box::pin(app_store::list(cx)) },
+    Screen { path: "/app", page: |cx| Box::pin(app_store::show(cx)) },
     Screen { path: "/images", page: |cx| Box::pin(images::list(cx)) },
     Screen { path: "/network", page: |cx| Box::pin(network::list(cx)) },
 ];
 
 pub static ACTIONS: &[&Action] = &[
     &CREATE_APPLICATION,
-    &application_actions::VARIABLES,
-    &application_actions::SETTINGS,
+    &autopilot_actions::VARIABLES,
+    &autopilot_actions::SETTINGS,
     &stack_editor::APPLY,
     &stack_actions::UNDO,
     &stack_actions::CONFIRM,
@@ -55,9 +55,9 @@ pub static ACTIONS: &[&Action] = &[
     &ADD_DATABASE,
     &new_services::ADD_BALANCER,
     &balancers::DELETE,
-    &apps::INSTALL,
-    &apps::PASSWORDS,
-    &apps::DELETE,
+    &app_store::INSTALL,
+    &app_store::PASSWORDS,
+    &app_store::DELETE,
     &images::PRUNE,
     &images::DELETE,
 ];
@@ -65,5 +65,5 @@ pub static ACTIONS: &[&Action] = &[
 /// An application is a stack, so every link to that stack leads to the application's page.
 async fn show_stack(cx: &Context) -> Result<Page> {
     let view: StackView = cx.get(&parts::named(cx, "stacks")?).await?;
-    if applications::is_application(&view) { applications::show(cx, &view).await } else { stacks::show(cx, &view).await }
+    if autopilot::is_application(&view) { autopilot::show(cx, &view).await } else { stacks::show(cx, &view).await }
 }

@@ -1,8 +1,8 @@
 //! Routes that store objects of any kind, alone or in groups.
 
-pub mod applications;
+pub mod app_store;
 pub mod apply;
-pub mod apps;
+pub mod autopilot;
 pub mod objects;
 pub mod resources;
 pub mod sites;
@@ -14,9 +14,9 @@ use axum::Router;
 
 pub fn routes() -> Router<ApiState> {
     Router::new()
-        .merge(applications::routes())
+        .merge(autopilot::routes())
         .merge(apply::routes())
-        .merge(apps::routes())
+        .merge(app_store::routes())
         .merge(objects::routes())
         .merge(resources::routes())
         .merge(sites::routes())

@@ -16,7 +16,7 @@ use axum::{
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use futures_util::StreamExt as _;
-use service::deployments::autopilot::{Applications, Proof};
+use service::deployments::autopilot::{Autopilot, Proof};
 use std::time::Duration;
 use wire::server::ApiError;
 
@@ -34,7 +34,7 @@ struct Target<'a> {
 }
 
 /// Adds git's URLs to the API.
-pub fn with_git_urls(api: Router, applications: Applications) -> Router {
+pub fn with_git_urls(api: Router, applications: Autopilot) -> Router {
     Router::new().fallback_service(api).layer(middleware::from_fn_with_state(std::sync::Arc::new(applications), serve))
 }
 
@@ -47,7 +47,7 @@ fn parse(path: &str) -> Option<Target<'_>> {
     are_names.then_some(Target { project, application, is_webhook: ending == WEBHOOK })
 }
 
-async fn serve(State(applications): State<std::sync::Arc<Applications>>, mut request: Request, next: Next) -> Response {
+async fn serve(State(applications): State<std::sync::Arc<Autopilot>>, mut request: Request, next: Next) -> Response {
     if !request.uri().path().starts_with(URL_PREFIX) {
         return next.run(request).await;
     }
@@ -98,7 +98,7 @@ async fn to_text(response: Response) -> Response {
     (status, challenge, lines.join("\n") + "\n").into_response()
 }
 
-async fn receive_webhook(applications: &Applications, target: &Target<'_>, request: Request) -> api::Result<()> {
+async fn receive_webhook(applications: &Autopilot, target: &Target<'_>, request: Request) -> api::Result<()> {
     let (parts, body) = request.into_parts();
     let header = |name: &str| parts.headers.get(name)?.to_str().ok();
     let signature = header("x-hub-signature-256").or(header("x-gitea-signature")).map(Proof::Signature);

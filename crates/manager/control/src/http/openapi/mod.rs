@@ -11,7 +11,7 @@ mod tests;
 mod workloads;
 
 use super::{
-    deploy::{apply, apps, objects, resources, sites, stacks},
+    deploy::{app_store, apply, objects, resources, sites, stacks},
     machines::{drill, rebalance},
     managed::databases,
     monitoring::operations,
@@ -36,7 +36,7 @@ const TABLES: &[&[Operation]] = &[
     sites::OPERATIONS,
     backups::OPERATIONS,
     databases::OPERATIONS,
-    apps::OPERATIONS,
+    app_store::OPERATIONS,
     launch::OPERATIONS,
     super::access::projects::OPERATIONS,
     super::managed::provision::OPERATIONS,
@@ -52,7 +52,7 @@ const TABLES: &[&[Operation]] = &[
     operations::OPERATIONS,
     apply::OPERATIONS,
     stacks::OPERATIONS,
-    super::deploy::applications::OPERATIONS,
+    super::deploy::autopilot::OPERATIONS,
     logs::OPERATIONS,
     super::access::sso::OPERATIONS,
     super::access::console_sessions::OPERATIONS,

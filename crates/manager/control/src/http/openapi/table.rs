@@ -3,7 +3,7 @@
 use super::operation::{Operation, PathParameter, delete, get, patch, post, put};
 use crate::http::{
     access::keyring::RotateKeyringQuery,
-    deploy::{apps::DeleteAppQuery, versions::RollbackQuery},
+    deploy::{app_store::DeleteAppQuery, versions::RollbackQuery},
     machines::servers::SettingsQuery,
     managed::{discovery::FollowDiscoveryQuery, services::WithdrawQuery},
     monitoring::events::EventsQuery,

@@ -1,7 +1,7 @@
 //! The first steps of an installation: obtain the app's images, and create all its containers in one commit with its record.
 
 use super::{
-    Apps,
+    AppStore,
     data::{Created, Data, Obtained, Private},
     managed::{self, Managed, Site},
     record,
@@ -27,7 +27,7 @@ use tokio::sync::mpsc;
 
 /// An installation that has not created anything yet.
 pub struct Creation<'a> {
-    apps: &'a Apps,
+    apps: &'a AppStore,
     ctx: &'a Context<Data>,
     wanted: InstallRequest,
     progress: ProgressSender,
@@ -36,7 +36,7 @@ pub struct Creation<'a> {
 }
 
 impl<'a> Creation<'a> {
-    pub fn new(apps: &'a Apps, ctx: &'a Context<Data>, data: &Data) -> Result<Self> {
+    pub fn new(apps: &'a AppStore, ctx: &'a Context<Data>, data: &Data) -> Result<Self> {
         let request = ctx.secret::<Private>()?.unwrap_or_default().added_to(data.request.clone());
         // A new manager has no stream for a client of its predecessor. That client sends its request again.
         let client = data.client.as_ref().and_then(|key| apps.local.clients.lock().ignore_poison().get(key).cloned());
@@ -95,7 +95,7 @@ impl<'a> Creation<'a> {
 
     /// Stores the app's record and creates its containers and managed services, in one commit.
     pub async fn create(&self, obtained: &Obtained) -> Result<()> {
-        let (Apps { cluster, stacks, .. }, actor, state) = (self.apps, self.ctx.actor(), self.apps.cluster.state());
+        let (AppStore { cluster, stacks, .. }, actor, state) = (self.apps, self.ctx.actor(), self.apps.cluster.state());
         let objects = AppObjects::new(&state, &self.wanted.order(&state), obtained)?;
         let (record, here, options) = (&objects.record, actor.server(&state), StackRequest::default());
         let mut change = Change::new(Owner::App(record), &options, Purpose::Apply);

@@ -2,7 +2,7 @@
 //! after its containers have been created.
 
 use super::{
-    Apps, Local,
+    AppStore, Local,
     data::{Data, Private},
     procedure,
     request::InstallRequest,
@@ -47,7 +47,7 @@ impl Drop for Registration {
     }
 }
 
-impl Apps {
+impl AppStore {
     /// Starts an installation that no client has to wait for. The generated passwords are in the app's record.
     pub async fn install(&self, actor: &Actor, name: &Name, request: GetRequest) -> Result<ChangeSummary> {
         if request.resume.is_some() {

@@ -51,7 +51,7 @@ use tokio::sync::mpsc;
 
 /// The handle through which apps are installed and deleted. It is also the procedure of installations. Cheap to clone.
 #[derive(Clone)]
-pub struct Apps {
+pub struct AppStore {
     pub(crate) cluster: Cluster,
     pub(crate) operations: Operations,
     pub(crate) stacks: Stacks,
@@ -66,7 +66,7 @@ pub(crate) struct Local {
     clients: Mutex<BTreeMap<String, ProgressSender>>,
 }
 
-impl Apps {
+impl AppStore {
     /// Returns the installed apps, without their secrets.
     pub fn list(&self, scope: ProjectScope) -> Vec<WithMetadata<AppRecord>> {
         let state = self.cluster.state();

@@ -1,7 +1,7 @@
 //! The operation that installs an app.
 
 use super::{
-    Apps,
+    AppStore,
     create::Creation,
     data::{Created, Data},
     managed, record,
@@ -32,7 +32,7 @@ pub enum Step {
     Site,
 }
 
-impl Procedure for Apps {
+impl Procedure for AppStore {
     const KIND: OperationKind = OperationKind::AppInstall;
     type Step = Step;
     type Data = Data;
@@ -91,7 +91,7 @@ impl Procedure for Apps {
 pub fn stage_operation(txn: &mut Transaction, data: Data, secret: Option<Arc<str>>) -> Result<String> {
     let (target, description) = (record::reference(&data.name), format!("install {} as {}", data.request.app, data.name));
     let steps = vec![Step::Images, Step::Create, Step::Healthy, Step::Site];
-    operation::start(txn, Start::<Apps> { target, description, steps, data, secret })
+    operation::start(txn, Start::<AppStore> { target, description, steps, data, secret })
 }
 
 /// Returns the id of the operation that created an app's current record. If a manager from before format 2 left the installation
@@ -115,7 +115,7 @@ pub fn ensure_operation(txn: &mut Transaction, name: &Name) -> Result<Option<Str
 fn operation_in_progress(cached: &CachedState, name: &Name) -> Option<String> {
     let mut all = operation::in_progress(cached, OperationKind::AppInstall).filter(|one| one.view.target.name == name.as_str());
     let found = all.find(|one| {
-        let created = operation::data_of::<Apps>(one).ok().and_then(|data| data.created);
+        let created = operation::data_of::<AppStore>(one).ok().and_then(|data| data.created);
         created.is_some_and(|created| created.record(&cached.state, name).is_some())
     });
     found.map(|one| one.view.id.clone())

@@ -1,7 +1,7 @@
 //! The last steps of an installation: wait until the app's containers are healthy and its site is served, or roll it back.
 
 use super::{
-    Apps,
+    AppStore,
     data::{Created, Data},
     managed, record,
 };
@@ -29,7 +29,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The length from which a password is hidden in an error. A shorter one would also match ordinary words.
 const HIDDEN_LENGTH: usize = 6;
 
-impl Apps {
+impl AppStore {
     /// Waits until each of the app's new containers is healthy, and then marks the app as installed.
     pub(super) async fn wait_until_healthy(&self, ctx: &Context<Data>, app: &Name, created: &Created) -> Result<()> {
         let record = created.record(&self.cluster.state(), app).cloned();

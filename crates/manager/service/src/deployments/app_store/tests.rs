@@ -61,7 +61,7 @@ async fn sample() -> Services {
 /// Starts an installation and reads its stream until the container has been created. Also returns the generated password.
 async fn until_created(services: &Services) -> (InstallStream, String) {
     services.runner.start(&services.scope);
-    let mut stream = services.apps().stream_install(ROOT, &demo(), request()).await.unwrap();
+    let mut stream = services.app_store().stream_install(ROOT, &demo(), request()).await.unwrap();
     let Some(GetProgress::Begun { generation: 1, secrets }) = stream.lines.recv().await else { panic!("not begun") };
     assert!(stream.lines.recv().await == Some(GetProgress::Made(vec![demo()])));
     (stream, secrets["PASSWORD"].clone())
@@ -93,20 +93,20 @@ fn container_metadata(services: &Services) -> Option<ObjectMeta> {
 }
 
 fn assert_nothing_left(services: &Services) {
-    assert_eq!((services.apps().show(&demo()).unwrap_err().kind, container_metadata(services)), (Kind::NotFound, None));
+    assert_eq!((services.app_store().show(&demo()).unwrap_err().kind, container_metadata(services)), (Kind::NotFound, None));
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_app_owns_its_container_and_its_operation_holds_no_password() {
     let services = sample().await;
     let (mut stream, password) = until_created(&services).await;
-    let (id, app) = (stream.operation.clone().unwrap(), services.apps().show(&demo()).unwrap());
+    let (id, app) = (stream.operation.clone().unwrap(), services.app_store().show(&demo()).unwrap());
     assert_eq!(container_metadata(&services).unwrap().owner, app.metadata.map(|metadata| metadata.reference()));
     let running = serde_json::to_string(services.cluster.cached().operations.get(&id).unwrap()).unwrap();
     make_healthy(&services.cluster).await;
     let Some(GetProgress::Done(installed)) = stream.lines.recv().await else { panic!("not done") };
     assert_eq!(installed.containers, ["s1:demo"]);
-    assert_eq!(services.apps().show(&demo()).unwrap().making, None);
+    assert_eq!(services.app_store().show(&demo()).unwrap().making, None);
     let ended = services.operations.get(&id).unwrap();
     assert_eq!(ended.state, OperationState::Succeeded);
     for text in [running, serde_json::to_string(&ended).unwrap()] {
@@ -127,20 +127,21 @@ async fn an_app_that_does_not_become_healthy_is_removed() {
 async fn a_resumed_stream_follows_the_same_operation_and_sees_its_cancellation() {
     let services = sample().await;
     let first = until_created(&services).await.0.operation;
-    let mut resumed = services.apps().stream_install(ROOT, &demo(), GetRequest { resume: Some(1), ..request() }).await.unwrap();
+    let mut resumed =
+        services.app_store().stream_install(ROOT, &demo(), GetRequest { resume: Some(1), ..request() }).await.unwrap();
     assert_eq!(resumed.operation, first);
     assert!(resumed.lines.recv().await == Some(GetProgress::Made(vec![demo()])));
-    services.apps().cancel_install(ROOT, &demo()).await.unwrap();
+    services.app_store().cancel_install(ROOT, &demo()).await.unwrap();
     assert_nothing_left(&services);
     let expected = Error::failed("getting demo was interrupted").detail("what had been made of it was removed again");
     assert_eq!(failure(&mut resumed).await, expected);
-    assert_eq!(services.apps().cancel_install(ROOT, &demo()).await.unwrap_err().kind, Kind::NotFound);
+    assert_eq!(services.app_store().cancel_install(ROOT, &demo()).await.unwrap_err().kind, Kind::NotFound);
 }
 
 #[tokio::test(start_paused = true)]
 async fn nothing_is_created_for_a_client_that_has_disconnected() {
     let services = sample().await;
-    let InstallStream { operation, lines } = services.apps().stream_install(ROOT, &demo(), request()).await.unwrap();
+    let InstallStream { operation, lines } = services.app_store().stream_install(ROOT, &demo(), request()).await.unwrap();
     drop(lines);
     services.runner.start(&services.scope);
     let error = services.operations.outcome(&operation.unwrap()).await.unwrap_err();
@@ -151,7 +152,7 @@ async fn nothing_is_created_for_a_client_that_has_disconnected() {
 #[tokio::test(start_paused = true)]
 async fn an_installation_without_a_stream_needs_no_client() {
     let services = sample().await;
-    let id = services.apps().install(ROOT, &demo(), request()).await.unwrap().operation.unwrap();
+    let id = services.app_store().install(ROOT, &demo(), request()).await.unwrap().operation.unwrap();
     services.runner.start(&services.scope);
     services.cluster.wait_for(|cached| cached.state.apps.get("demo").map(drop)).await;
     make_healthy(&services.cluster).await;
@@ -169,8 +170,8 @@ async fn an_installation_from_format_1_is_adopted_once_and_can_be_rolled_back() 
     // The migration makes an app the owner of its containers.
     let (container, app) = (ObjectRef::new(ObjectKind::Container, "c2"), record::reference(&demo()));
     services.cluster.transact(ROOT, false, |txn| txn.set_owner(&container, &app)).await.unwrap();
-    services.apps().adopt().await.unwrap();
-    services.apps().adopt().await.unwrap();
+    services.app_store().adopt().await.unwrap();
+    services.app_store().adopt().await.unwrap();
     let [operation] = &services.operations.list()[..] else { panic!("not one operation") };
     services.runner.cancel(ROOT, &operation.id, false).await.unwrap();
     let unplanned = services.cluster.transact(ROOT, false, |txn| txn.delete(format!("{}c2", store_key::CONTAINER_PLANS)));
@@ -186,7 +187,7 @@ async fn an_object_that_outlives_its_app_loses_its_owner() {
     let services = sample().await;
     let (blog, container) = ("blog".parse().unwrap(), ObjectRef::new(ObjectKind::Container, "c2"));
     services.cluster.transact(ROOT, false, |txn| txn.set_owner(&container, &record::reference(&blog))).await.unwrap();
-    services.apps().delete(ROOT, &blog, true, false).await.unwrap();
+    services.app_store().delete(ROOT, &blog, true, false).await.unwrap();
     assert_eq!(services.cluster.state().metadata_of(&container).unwrap().owner, None);
 }
 

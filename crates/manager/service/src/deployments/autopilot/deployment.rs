@@ -1,6 +1,6 @@
 //! Deploys one commit: builds its image, works out the stack, and applies it.
 
-use super::{Applications, Show, context, repository::Repository};
+use super::{Autopilot, Show, context, repository::Repository};
 use admit::Actor;
 use api::{
     Error, Name, Result,
@@ -70,7 +70,7 @@ fn describe(progress: ImageProgress) -> Option<String> {
     }
 }
 
-impl Applications {
+impl Autopilot {
     /// Builds a commit's image, and returns the request with that image as its source.
     pub(super) async fn build(&self, name: &Name, commit: Commit<'_>, request: DesignRequest) -> Result<DesignRequest> {
         autopilot::check_name(name)?;

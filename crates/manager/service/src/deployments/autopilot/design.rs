@@ -1,11 +1,11 @@
 //! Collects the facts about the cluster, from which Autopilot works out an application's stack.
 
-use super::Applications;
+use super::Autopilot;
 use admit::{Actor, Verb};
 use api::{Name, Result, cluster::server::Liveness, stack::StackObject};
 use autopilot::{ClusterFacts, Deployed, Design, DesignRequest};
 
-impl Applications {
+impl Autopilot {
     /// Works out an application's stack, and changes nothing.
     pub async fn design(&self, actor: &Actor, name: &Name, request: DesignRequest) -> Result<Design> {
         actor.may(Verb::Secrets)?;

@@ -3,7 +3,7 @@
 //! Later commits are applied with the rights of the stack's token, which cannot add a site. The first one is applied with the
 //! rights of the user who has created the application.
 
-use super::Applications;
+use super::Autopilot;
 use crate::deployments::stacks::Content;
 use admit::Actor;
 use api::{Error, Name, Result, stack::Stack};
@@ -18,7 +18,7 @@ pub struct Pending {
     pub settings: FirstDeployment,
 }
 
-impl Applications {
+impl Autopilot {
     /// Returns the settings of an application that has no revision yet.
     pub(super) async fn pending(&self, name: &Name) -> Result<Option<Pending>> {
         if self.cluster.cached().stacks.get(name).is_none_or(|stack| stack.revision > 0) {

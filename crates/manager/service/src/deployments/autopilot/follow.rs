@@ -1,7 +1,7 @@
 //! Deploys the new commits of followed repositories, and removes what deleted applications have left.
 
 use super::{
-    Applications, COMPONENT,
+    Autopilot, COMPONENT,
     deployment::{Commit, StepOutput},
     previews::origin_of,
     remote::Remote,
@@ -31,7 +31,7 @@ const DELETION_PAUSE: Duration = Duration::from_secs(10);
 /// The most branches of a repository that previews can follow. The commit of each is in the stack's record.
 const BRANCHES_MAX: usize = 1_000;
 
-impl Applications {
+impl Autopilot {
     /// Starts the polls and removals that are due. Returns the time until the next poll, if any application follows a repository.
     pub fn start_due(&self) -> Option<Duration> {
         let (cached, mut waits) = (self.cluster.cached(), Vec::new());

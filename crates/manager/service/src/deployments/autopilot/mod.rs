@@ -44,7 +44,7 @@ type Show<'a> = &'a (dyn Fn(&str) + Sync);
 
 /// The service for applications. Cheap to clone.
 #[derive(Clone)]
-pub struct Applications {
+pub struct Autopilot {
     pub(crate) cluster: Cluster,
     pub(crate) operations: Operations,
     pub(crate) images: Images,
@@ -54,7 +54,7 @@ pub struct Applications {
     pub(crate) work: Arc<GitWork>,
 }
 
-impl Applications {
+impl Autopilot {
     fn git_source(&self, name: &Name) -> GitSource {
         self.cluster.cached().stacks.get(name).and_then(|stack| stack.git.clone()).unwrap_or_default()
     }

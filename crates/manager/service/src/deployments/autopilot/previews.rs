@@ -1,6 +1,6 @@
 //! Creates, updates and deletes the stacks that show an application's other branches.
 
-use super::{Applications, COMPONENT, Show, deployment::Commit};
+use super::{Autopilot, COMPONENT, Show, deployment::Commit};
 use admit::Actor;
 use api::{
     Error, Name, Result,
@@ -23,7 +23,7 @@ pub fn origin_of(stack: &Stack) -> Option<&PreviewOrigin> {
     stack.git.as_ref()?.preview_of.as_ref()
 }
 
-impl Applications {
+impl Autopilot {
     /// Returns the branches of an application that have a preview.
     pub(super) fn previewed_branches(&self, name: &Name) -> Vec<String> {
         let cached = self.cluster.cached();

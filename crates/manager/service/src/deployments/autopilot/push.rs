@@ -3,7 +3,7 @@
 //! The stack's revisions say which commit runs. A ref that disagrees is removed before each push, so the repository is only a cache.
 
 use super::{
-    Applications, Show,
+    Autopilot, Show,
     deployment::Commit,
     previews,
     repository::{PACK_MAX, Repository, disk_error, output, parse_branches, start_error},
@@ -142,7 +142,7 @@ async fn relay(mut git: Child, answer: &mpsc::Sender<Bytes>) {
     }
 }
 
-impl Applications {
+impl Autopilot {
     async fn open_for_push(&self, actor: &Actor, name: &Name) -> Result<(Claim, Repository)> {
         actor.may(Verb::Deploy)?;
         let waiting = async {

@@ -1,6 +1,6 @@
 //! Checks and stores an application's settings for git.
 
-use super::{Applications, remote};
+use super::{Autopilot, remote};
 use admit::{Actor, Verb};
 use api::{
     Error, Name, Result,
@@ -40,7 +40,7 @@ pub fn is_branch(name: &str) -> bool {
     (1..=BRANCH_MAX).contains(&name.len()) && !name.starts_with('-') && !name.contains(is_special)
 }
 
-impl Applications {
+impl Autopilot {
     /// Replaces an application's settings for git. A stack that does not exist is created empty, for its first commit.
     pub async fn configure(&self, actor: &Actor, name: &Name, request: GitRequest, dry_run: bool) -> Result<ChangeSummary> {
         actor.may(Verb::Secrets)?;

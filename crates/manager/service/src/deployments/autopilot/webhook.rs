@@ -1,6 +1,6 @@
 //! Verifies the webhooks of GitHub, GitLab and Gitea. A webhook only causes a poll, so its content is never trusted or parsed.
 
-use super::Applications;
+use super::Autopilot;
 use api::{Error, Name, Result};
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::Sha256;
@@ -57,7 +57,7 @@ impl Delivery {
     }
 }
 
-impl Applications {
+impl Autopilot {
     /// Begins to receive a webhook for an application. Without a project's name, that is in the default project.
     pub fn open_delivery(&self, project: Option<&str>, application: &str, proof: Option<Proof<'_>>) -> Result<Delivery> {
         let open = || {

@@ -17,7 +17,7 @@ use axum::{
     routing,
 };
 use futures_util::TryStreamExt as _;
-use service::deployments::autopilot::{ADVERTISEMENT_HEADER, Applications, GitRequest};
+use service::deployments::autopilot::{ADVERTISEMENT_HEADER, Autopilot, GitRequest};
 use tokio_util::io::StreamReader;
 use wire::server::{ApiError, Body, Json, Opaque};
 
@@ -61,7 +61,7 @@ struct ServiceQuery {
 
 /// A design changes nothing, so its dry run is the same.
 async fn design(
-    Acting { subject, actor }: Acting<Applications>,
+    Acting { subject, actor }: Acting<Autopilot>,
     Named(name): Named<Name>,
     Query(_): Query<StrictDryRun>,
     Body(request): Body<DesignRequest>,
@@ -70,7 +70,7 @@ async fn design(
 }
 
 async fn configure(
-    Acting { subject, actor }: Acting<Applications>,
+    Acting { subject, actor }: Acting<Autopilot>,
     Named(name): Named<Name>,
     Query(query): Query<StrictDryRun>,
     Body(request): Body<GitRequest>,
@@ -83,7 +83,7 @@ fn git_response(content_type: &'static str, body: HttpBody) -> Response {
 }
 
 async fn advertise(
-    Acting { subject, actor }: Acting<Applications>,
+    Acting { subject, actor }: Acting<Autopilot>,
     Named(name): Named<Name>,
     Query(query): Query<ServiceQuery>,
 ) -> Result<Response, ApiError> {
@@ -95,7 +95,7 @@ async fn advertise(
 }
 
 async fn receive(
-    Acting { subject, actor }: Acting<Applications>,
+    Acting { subject, actor }: Acting<Autopilot>,
     Named(name): Named<Name>,
     body: HttpBody,
 ) -> Result<Response, ApiError> {

@@ -1,7 +1,7 @@
 //! The list of applications, and the page of one. An application is a stack that Autopilot has worked out.
 
 use super::{
-    application_actions::{CREATE, SETTINGS, VARIABLES},
+    autopilot_actions::{CREATE, SETTINGS, VARIABLES},
     parts::{detail_page, empty, fact, joined, link, relabel, table_or},
     sites, stacks,
 };

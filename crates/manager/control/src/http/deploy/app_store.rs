@@ -22,7 +22,7 @@ use axum::{
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
-use service::deployments::app_store::{Apps, InstallStream};
+use service::deployments::app_store::{AppStore, InstallStream};
 use wire::server::{ApiError, Body, Json, ndjson, receiver_stream};
 
 const INSTALL: &str = "/v1/apps/{name}/install";
@@ -42,17 +42,17 @@ pub fn routes() -> Router<ApiState> {
         .route(INSTALL, routing::post(install))
 }
 
-async fn list(State(apps): State<Apps>, InScope(scope): InScope) -> Json<Vec<WithMetadata<AppRecord>>> {
+async fn list(State(apps): State<AppStore>, InScope(scope): InScope) -> Json<Vec<WithMetadata<AppRecord>>> {
     Json(apps.list(scope))
 }
 
-async fn show(State(apps): State<Apps>, Named(name): Named<Name>) -> JsonResult<WithMetadata<AppRecord>> {
+async fn show(State(apps): State<AppStore>, Named(name): Named<Name>) -> JsonResult<WithMetadata<AppRecord>> {
     Ok(Json(apps.show(&name)?))
 }
 
 /// The deprecated `PUT /v1/apps/{name}`: stores the record of an app whose containers the client creates itself.
 async fn put_record(
-    Acting { subject: apps, actor }: Acting<Apps>,
+    Acting { subject: apps, actor }: Acting<AppStore>,
     Named(name): Named<Name>,
     Query(query): Query<DryRun>,
     NamedBody(record): NamedBody<AppRecord>,
@@ -73,7 +73,7 @@ pub struct DeleteAppQuery {
 }
 
 async fn delete_app(
-    State(apps): State<Apps>,
+    State(apps): State<AppStore>,
     Extension(actor): Extension<Actor>,
     Named(name): Named<Name>,
     Query(query): Query<DeleteAppQuery>,
@@ -82,7 +82,7 @@ async fn delete_app(
 }
 
 async fn get_image(
-    State(apps): State<Apps>,
+    State(apps): State<AppStore>,
     Extension(actor): Extension<Actor>,
     Query(query): Query<DryRun>,
     Body(request): Body<AppImageRequest>,
@@ -91,7 +91,7 @@ async fn get_image(
 }
 
 async fn get(
-    Acting { subject: apps, actor }: Acting<Apps>,
+    Acting { subject: apps, actor }: Acting<AppStore>,
     Named(name): Named<Name>,
     Query(query): Query<DryRun>,
     Body(mut request): Body<GetRequest>,
@@ -102,7 +102,7 @@ async fn get(
 }
 
 async fn install(
-    Acting { subject: apps, actor }: Acting<Apps>,
+    Acting { subject: apps, actor }: Acting<AppStore>,
     Named(name): Named<Name>,
     Query(query): Query<DryRun>,
     Body(mut request): Body<GetRequest>,
@@ -111,6 +111,6 @@ async fn install(
     Ok(Json(apps.install(&actor, &name, request).await?))
 }
 
-async fn cancel(State(apps): State<Apps>, Extension(actor): Extension<Actor>, Named(name): Named<Name>) -> JsonResult<()> {
+async fn cancel(State(apps): State<AppStore>, Extension(actor): Extension<Actor>, Named(name): Named<Name>) -> JsonResult<()> {
     Ok(Json(apps.cancel_install(&actor, &name).await?))
 }
