@@ -3,7 +3,7 @@
 use super::{AlertKey, Detection, Inputs, Symptom, workloads::lost_server_of};
 use crate::{
     diagnosis,
-    resource::proxy::backends::{Member, Resolver, named_workload, record_backends},
+    resource::proxy::backends::{Resolver, named_workload, record_backends},
 };
 use api::{
     ClusterState, Name, Span,
@@ -14,6 +14,7 @@ use api::{
     resource::{Backend, Kind, Record, Site, Spec, frontend::https::CertificateView, webserver::Destination},
     spec::Power,
 };
+use programs::proxy::Member;
 use std::{collections::BTreeSet, net::SocketAddrV4};
 
 /// The most addresses of a backend that is probed. A larger one is judged by its health checks and responses.

@@ -2,12 +2,11 @@
 //! state and from live probe results.
 
 use crate::resource::{
-    config_dir::Https,
     db::clients::explain,
     network::{self, rule},
     proxy::{
-        backends::{Member, Resolver, autoscaled},
-        instances,
+        backends::{Resolver, autoscaled},
+        certificates, instances,
     },
 };
 use api::{
@@ -26,6 +25,7 @@ use api::{
     spec::NetworkMode,
     view::{InstanceState, JobState},
 };
+use programs::proxy::Member;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddrV4,
@@ -206,7 +206,7 @@ impl ChainBuilder<'_> {
     }
 
     fn site_link(&self, front: Frontend<'_>, path: &str, detail: String) -> Link {
-        let scheme = if Https::for_frontend(self.state, front).tls.is_some() { "https" } else { "http" };
+        let scheme = if certificates::https(self.state, front).tls.is_some() { "https" } else { "http" };
         let error = front.acme.and(front.host).and_then(|host| self.state.issued.get(host)?.error.as_ref());
         let link = Link::new(Part::Site, format!("{scheme}://{}{path}", front.host.unwrap_or("*")), detail);
         link.with_fault(error.map(|error| format!("the order of its certificate failed: {error}")))

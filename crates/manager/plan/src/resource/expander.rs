@@ -6,7 +6,7 @@ use super::{
     db, insert_expansion,
     proxy::{
         backends::{
-            Member, Resolver,
+            Resolver,
             autoscaled::{is_counted, named_job},
             backend_service, may_differ, record_backends,
         },
@@ -21,6 +21,7 @@ use api::{
     resource::{Backend, DbClient, Kind, Record, Spec, frontend::backend::BackendTarget},
 };
 use imbl::OrdMap;
+use programs::proxy::Member;
 use std::{net::Ipv4Addr, sync::Arc};
 
 /// Remembers what each resource was last expanded with. Cheap to clone.

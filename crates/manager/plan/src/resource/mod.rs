@@ -1,11 +1,11 @@
 //! Expands resources such as databases and load balancers into containers, jobs, forwarded ports and file contents. The result is
 //! recomputed whenever the relevant cluster state changes, and is never stored.
 
-pub(crate) mod config_dir;
 pub(crate) mod db;
 mod endpoint;
 pub(crate) mod expander;
 mod listen_ports;
+mod managed_container;
 pub(crate) mod network;
 pub mod proxy;
 

@@ -3,9 +3,10 @@
 use super::frontends::{frontends_of, proxy_instances};
 use crate::{
     planner::cluster_view::{ClusterView, ObservedState},
-    resource::proxy::backends::{Member, Resolver, autoscaled, proxy_records},
+    resource::proxy::backends::{Resolver, autoscaled, proxy_records},
 };
 use api::{ClusterState, InstanceId, Name, Timestamp, network::request_counters::Counters, resource::lb::Engine};
+use programs::proxy::Member;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// One proxy instance's running total of the requests to a job. It may start again from 0.

@@ -1,7 +1,7 @@
 //! Decides which holders each server runs, and reads from the reports how many connections wait in them.
 
 use super::frontends::{frontends_of, proxy_instances};
-use crate::resource::proxy::backends::{Member, Resolver, autoscaled::named_job, proxy_records};
+use crate::resource::proxy::backends::{Resolver, autoscaled::named_job, proxy_records};
 use api::{
     ClusterState, Name,
     assignment::holders::{Holder, SECTION},
@@ -9,6 +9,7 @@ use api::{
     plan::Wanted,
     resource::{Kind, Spec},
 };
+use programs::proxy::Member;
 use std::collections::BTreeMap;
 
 /// Returns the holders of a server: one in each of its proxies for each backend that names a job that may sleep.

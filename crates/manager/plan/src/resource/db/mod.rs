@@ -9,7 +9,7 @@ mod upgrade;
 
 pub use upgrade::{advance_upgrade, upgrade_helper};
 
-use super::{Expansion, config_dir::ConfigDir, container_spec, part_name};
+use super::{Expansion, container_spec, managed_container, part_name};
 use crate::storage::conflicts;
 use api::{
     Bytes, ClusterState, Cpu, Error, Name, Result, Span,
@@ -32,6 +32,7 @@ use api::{
     spec::{ContainerSpec, ContainerTemplate, HealthCheck, Mount, PodTemplate, Power, Probe},
 };
 use ipnet::Ipv4Net;
+use programs::ConfigDir;
 use std::net::Ipv4Addr;
 
 /// The health check's start period. It is long because crash recovery and a replica's initial copy take time in proportion to the
@@ -148,7 +149,7 @@ pub fn expand(state: &ClusterState, record: &Record, spec: &Db) -> Expansion {
         let upgraded = starting.filter(|_| *server == spec.server).map(|upgrade| upgraded_spec(spec, upgrade));
         let own = upgraded.as_ref().unwrap_or(spec);
         let role = if *server == spec.server { "primary" } else { "replica" };
-        let main = config_dir(state, name, own, role).into_container(container, &own.image, out);
+        let main = managed_container::template(config_dir(state, name, own, role), container, &own.image, out);
         PodTemplate {
             allow: spec.allow.clone(),
             stop_grace: STOP_GRACE,
@@ -190,7 +191,7 @@ fn upgraded_spec(spec: &Db, upgrade: &Upgrade) -> Db {
 fn add_upgrade_helper(state: &ClusterState, record: &Record, spec: &Db, out: &mut Expansion) {
     let upgrade = spec.upgrades.active().filter(|upgrade| upgrade.phase != UpgradePhase::Starting);
     let Some((upgrade, name)) = upgrade.zip(upgrade_helper(&record.name).ok()) else { return };
-    let main = config_dir(state, &record.name, spec, "upgrade").into_container(&name, &upgrade.image, out);
+    let main = managed_container::template(config_dir(state, &record.name, spec, "upgrade"), &name, &upgrade.image, out);
     let mut main = ContainerTemplate { health: None, ..configure_container(main, &record.name, spec) };
     // The helper has the primary's limits. It reserves almost nothing, because the primary is idle while the helper works.
     main.limits.memory_reservation = spec.limits.memory.map(|_| Bytes(16 << 20));

@@ -1,9 +1,14 @@
-//! Decides which certificates are ordered from an ACME certificate authority (CA), and when.
+//! Decides which certificates are ordered from an ACME certificate authority (CA) and when, and which certificate a host name
+//! is served with.
 
 use api::{
     ClusterState, Timestamp,
-    resource::{Acme, frontend::https::Issued},
+    resource::{
+        Acme,
+        frontend::https::{Frontend, Issued},
+    },
 };
+use programs::proxy::Https;
 use std::collections::BTreeMap;
 
 /// Returns the ACME settings of each host name whose certificate comes from a CA. If several sites have the same host name, the
@@ -21,6 +26,15 @@ pub fn order_due(acme: &Acme, issued: Option<&Issued>) -> Option<Timestamp> {
     let is_same_ca = |issued: &Issued| issued.url == acme.url && issued.key_id.as_deref() == acme.key_id();
     let stands = |issued: &&Issued| is_same_ca(issued) && (issued.error.is_none() || issued.attempt >= acme.attempt);
     issued.filter(stands).map(|issued| issued.due)
+}
+
+/// Returns the current HTTPS state of a site or load balancer. An issued certificate takes precedence over the one in the spec.
+pub fn https<'a>(state: &'a ClusterState, front: Frontend<'a>) -> Https<'a> {
+    let issued = front.acme.and(front.host).and_then(|host| state.issued.get(host));
+    Https {
+        tls: issued.and_then(|issued| issued.tls.as_ref()).or(front.tls),
+        thumbprint: issued.and_then(|issued| issued.thumbprint.as_deref()),
+    }
 }
 
 #[cfg(test)]

@@ -2,24 +2,23 @@
 //! servers, or a port that the kernel forwards.
 
 use super::{
-    backends::{Member, Resolver, is_container_address},
-    haproxy, instances,
-    nginx::{self, Host, Nginx},
-    vip,
+    backends::{Resolver, is_container_address},
+    certificates, instances, vip,
 };
-use crate::resource::{
-    Expansion,
-    config_dir::{ConfigDir, Https, https_port_suffix},
-};
+use crate::resource::{Expansion, managed_container};
 use api::{
     ClusterState, Error, Name, Result,
     assignment::{Backend, Route},
     cluster::state::Forward,
     resource::{
-        Lb, Record, Site,
+        Lb, Record,
         lb::{Engine, STATISTICS_PORT, Traffic},
     },
     spec::{ContainerTemplate, HealthCheck, JobSpec, PodTemplate, Probe, Protocol, Spread},
+};
+use programs::{
+    ConfigDir, haproxy, nginx,
+    proxy::{Https, Member},
 };
 use std::num::NonZeroU16;
 
@@ -67,48 +66,26 @@ pub fn expand(resolver: &Resolver<'_>, record: &Record, spec: &Lb) -> Expansion 
     let Some(image) = &spec.image else {
         return Expansion { forward: Some(forward(state, spec, &resolver.pool(&spec.backends))), ..out };
     };
-    let dir = config_dir(spec, Https::for_frontend(state, spec.frontend()), resolver.proxy_pool(&spec.backends));
+    let dir = config_dir(spec, certificates::https(state, spec.frontend()), &resolver.proxy_pool(&spec.backends));
     out.checked = dir.contents();
     let health = Some(HealthCheck::new(Probe::Tcp(STATISTICS_PORT)));
-    let main =
-        ContainerTemplate { health, limits: instances::limits(record), ..dir.into_container(&record.name, image, &mut out) };
+    let main = ContainerTemplate {
+        health,
+        limits: instances::limits(record),
+        ..managed_container::template(dir, &record.name, image, &mut out)
+    };
     let template = PodTemplate { publish: spec.publish.clone(), ..PodTemplate::new(main) };
     out.containers.extend(instances::containers(state, record, template.clone()));
     out.jobs.extend(spec.servers.is_empty().then(|| job(record, template)));
     out
 }
 
-fn config_dir(spec: &Lb, https: Https<'_>, pool: Vec<Member>) -> ConfigDir {
+fn config_dir(spec: &Lb, https: Https<'_>, pool: &[Member]) -> ConfigDir {
     if spec.engine == Engine::Haproxy {
-        return haproxy::config_dir(spec, https, &pool);
+        haproxy::config_dir(spec, https, pool)
+    } else {
+        nginx::balancer::config_dir(spec, https, pool)
     }
-    let route = |path: Option<&str>| {
-        nginx::Route::Pool(nginx::Pool {
-            members: pool.clone(),
-            scheme: spec.scheme(),
-            path: path.map(str::to_owned),
-            is_routed: false,
-        })
-    };
-    let stripped = spec.strip_prefix.as_deref().map(|prefix| (prefix, route(Some("/"))));
-    // Requests below the stripped prefix go to the same backends as all others, so they need the same TLS options.
-    let path_http = spec.strip_prefix.iter().map(|prefix| (prefix.clone(), spec.http.clone())).collect();
-    let site = Site { http: spec.http.clone(), path_http, ..Site::default() };
-    let routes = [("", route(None))].into_iter().chain(stripped).collect();
-    let host = Host { name: spec.url.as_deref().unwrap_or("_"), https, site: Some(&site), routes };
-    let nginx = Nginx {
-        port: spec.port,
-        https_port: https_port_suffix(&spec.publish),
-        plain_http2: spec.scheme().is_grpc() && https.tls.is_none() && spec.acme.is_none(),
-        any_name: true,
-        trusted_proxies: &[],
-        mode: Some(spec.mode()).filter(|mode| *mode != "default"),
-        workers: spec.workers,
-        resolvers: &spec.resolvers,
-        log: spec.log,
-        hosts: vec![host],
-    };
-    nginx.config_dir()
 }
 
 fn job(record: &Record, template: PodTemplate) -> JobSpec {

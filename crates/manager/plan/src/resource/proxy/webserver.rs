@@ -1,21 +1,14 @@
 //! Expands a web server into an Nginx container on each of its servers. Configuration changes are applied without restarting the
 //! containers.
 
-use super::{
-    backends::Resolver,
-    instances,
-    nginx::{Host, Nginx, Route},
-    vip,
-};
-use crate::resource::{
-    Expansion,
-    config_dir::{Https, https_port_suffix},
-};
+use super::{backends::Resolver, certificates, instances, vip};
+use crate::resource::{Expansion, managed_container};
 use api::{
     ClusterState, Name, Result,
     resource::{Record, Site, Vip, Webserver, webserver::Destination},
     spec::{ContainerSpec, ContainerTemplate, HealthCheck, PodTemplate, Probe},
 };
+use programs::nginx::{Host, Nginx, Route};
 
 /// Validates a web server's floating IP, and fills in the port whose health decides which server holds it. Also normalises the
 /// server list: a single server is stored only in `server`, for backward compatibility.
@@ -41,7 +34,7 @@ pub fn expand(resolver: &Resolver<'_>, record: &Record, spec: &Webserver) -> Exp
         identity,
         limits: instances::limits(record),
         health: Some(HealthCheck::new(Probe::Tcp(80))),
-        ..dir.into_container(&record.name, &spec.image, &mut out)
+        ..managed_container::template(dir, &record.name, &spec.image, &mut out)
     };
     let template = PodTemplate { publish: spec.publish.clone(), ..PodTemplate::new(main) };
     // Web servers created by early releases have their files in another directory. One restart moves them to the current one.
@@ -61,18 +54,11 @@ fn nginx<'a, 's: 'a>(resolver: &Resolver<'s>, spec: &'a Webserver) -> Nginx<'a> 
     };
     let host = |(name, site): (&'a String, &'a Site)| Host {
         name,
-        https: Https::for_frontend(resolver.cluster_state(), site.frontend(name)),
+        https: certificates::https(resolver.cluster_state(), site.frontend(name)),
         site: Some(site),
         routes: site.destinations().map(route).collect(),
     };
-    Nginx {
-        port: 80,
-        https_port: https_port_suffix(&spec.publish),
-        log: !spec.quiet,
-        trusted_proxies: &spec.trusted_proxies,
-        hosts: spec.sites.iter().map(host).collect(),
-        ..Nginx::default()
-    }
+    Nginx::for_webserver(spec, spec.sites.iter().map(host).collect())
 }
 
 #[cfg(test)]

@@ -1,13 +1,14 @@
 //! Adds to a proxy's backends what a job's autoscaling rule needs: the counting of requests, and a holder if the job may sleep.
 //! The backends of all other jobs stay as they are.
 
-use super::{Member, Resolver, Role, all, service_name, workload_name};
+use super::{Resolver, all, service_name, workload_name};
 use crate::resource::fingerprint;
 use api::{
     ClusterState, Name,
     resource::{Autoscaler, Backend, Kind, Spec, frontend::backend::BackendTarget, lb::STATISTICS_PORT},
     spec::JobSpec,
 };
+use programs::proxy::{Member, Role};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{Ipv4Addr, SocketAddrV4},

@@ -1,27 +1,19 @@
 //! Divides a site's requests between the old and the new instances of a job while a guard tries the new revision.
 
-use super::{Member, Resolver, Role, autoscaled::named_job};
+use super::{Resolver, autoscaled::named_job};
 use crate::{
     network::dns_names::{address, is_routable},
     resource::fingerprint,
     workload::template::template_of,
 };
 use api::{
-    ClusterState, Name, Timestamp,
+    ClusterState, Timestamp,
     plan::{Placement, RolloutState},
     resource::Backend,
     spec::JobSpec,
 };
+use programs::proxy::{Member, Role, TrialCounters};
 use std::net::SocketAddrV4;
-
-/// The names of the request counters of the old or the new instances in one trial.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct TrialCounters {
-    /// The counter of all responses.
-    pub responses: Name,
-    /// The counter of the responses with a status from 500.
-    pub errors: Name,
-}
 
 /// A guard's trial that is in progress.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -22,64 +22,12 @@ use api::{
     report::CheckState,
     resource::{Backend, Kind, Record, Spec, Vservice, frontend::backend::BackendTarget, webserver::Destination},
 };
+use programs::proxy::Member;
 use std::{
     cell::OnceCell,
     collections::BTreeSet,
     net::{Ipv4Addr, SocketAddrV4},
 };
-
-/// One resolved address of a backend.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Member {
-    /// An address such as `10.0.4.20:9000`, or a host name and port that the load balancer resolves through DNS.
-    pub target: String,
-    /// The name of the backend, if it has one.
-    pub label: Option<Name>,
-    /// The share of requests that this address gets, relative to the other backend addresses.
-    pub weight: u8,
-    /// Whether the target is a fixed container address in the cluster at which no healthy container is running at the moment.
-    pub vacant: bool,
-    pub role: Role,
-    /// The job whose requests are counted at this member, if its autoscaling rule needs that.
-    pub counted_for: Option<Name>,
-    /// The counters of this member's responses, while a guard tries a new revision.
-    pub trial: Option<guarded::TrialCounters>,
-}
-
-/// What a member of a backend stands for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Role {
-    /// The backend itself, or one of its instances.
-    Direct,
-    /// The holder of a job that has no ready instance. It is never checked, because a connection to it wakes the job.
-    Holder,
-    /// A job's holder, for use when all other members have failed.
-    Backup,
-}
-
-impl Member {
-    /// Creates a direct member without a label.
-    pub const fn new(target: String, weight: u8) -> Self {
-        Self { target, label: None, weight, vacant: false, role: Role::Direct, counted_for: None, trial: None }
-    }
-
-    /// Returns the member's socket address, or `None` if the member is a host name.
-    pub fn address(&self) -> Option<SocketAddrV4> {
-        self.target.parse().ok()
-    }
-
-    /// Returns the member's host name, or `None` if the member is an IP address.
-    pub fn dns_name(&self) -> Option<&str> {
-        self.target.split(':').next().filter(|_| self.address().is_none())
-    }
-
-    /// Returns this backend's server name in the HAProxy configuration. The name includes the address, so it changes when the
-    /// address does.
-    pub fn name(&self) -> String {
-        let label = if self.role == Role::Backup { Some("backup") } else { self.label.as_ref().map(Name::as_str) };
-        label.map_or_else(|| self.target.clone(), |label| format!("{label}:{}", self.target))
-    }
-}
 
 /// Resolves backends to their addresses in one cluster state. Each lookup table is built on first use.
 pub struct Resolver<'a> {

@@ -3,8 +3,10 @@
 
 mod http;
 
-use super::backends::{Member, Role};
-use crate::resource::config_dir::{ConfigDir, Https, ca_file, https_port_suffix};
+use crate::{
+    ConfigDir,
+    proxy::{Https, Member, Role, ca_file, https_port_suffix},
+};
 use api::resource::{Lb, frontend::backend::Scheme, lb::Traffic};
 
 /// The health check options. A backend is checked every second. After a failure it is checked again 200 ms later, and is marked

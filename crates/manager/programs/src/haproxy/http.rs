@@ -16,7 +16,12 @@ const FORGEABLE: [&str; 7] =
 /// the control script reloads HAProxy only when a line of the main configuration changes.
 pub fn trusted_file(options: &HttpOptions) -> Option<(String, String)> {
     let text: String = options.trusted_proxies.iter().map(|range| format!("{}\n", range.trunc())).collect();
-    (!text.is_empty()).then(|| (format!("trusted-{:016x}.lst", crate::resource::fingerprint(text.as_bytes())), text))
+    (!text.is_empty()).then(|| (format!("trusted-{:016x}.lst", fingerprint(text.as_bytes())), text))
+}
+
+/// Hashes the bytes with 64-bit FNV-1a (RFC 9923). Another hash would rename the file of trusted proxies, and so reload HAProxy.
+fn fingerprint(text: &[u8]) -> u64 {
+    text.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3))
 }
 
 /// Rules that set `txn.scheme` and the source address to those of the client.

@@ -1,6 +1,7 @@
 //! Generates the Nginx configuration for web servers and load balancers. All names and paths have already been validated, so none
 //! contains characters that are special to Nginx.
 
+pub mod balancer;
 mod headers;
 mod location;
 mod router;
@@ -10,11 +11,13 @@ mod tests;
 mod trusted_proxies;
 mod upstream;
 
-use super::backends::Member;
-use crate::resource::config_dir::{ConfigDir, Https, ca_file};
+use crate::{
+    ConfigDir,
+    proxy::{Https, Member, ca_file, https_port_suffix},
+};
 use api::report::history::{RESPONSE_LOG, ROUTER_FILE};
 use api::resource::{
-    Backend, Site,
+    Backend, Site, Webserver,
     frontend::{backend::Scheme, proxy::HttpOptions},
     webserver::ANY_HOST,
 };
@@ -39,21 +42,21 @@ const LISTEN_HTTPS: &str = "listen 443 ssl http2";
 #[derive(Default)]
 pub struct Nginx<'a> {
     /// The port for plain HTTP.
-    pub port: u16,
+    port: u16,
     /// Whether the plain port uses HTTP/2 instead of HTTP/1, for gRPC without TLS. Nginx 1.22 cannot serve both on one port.
-    pub plain_http2: bool,
+    plain_http2: bool,
     /// The `:PORT` suffix for redirects to HTTPS, or an empty string for port 443.
-    pub https_port: String,
+    https_port: String,
     /// Whether the first host also serves requests for any other host name.
-    pub any_name: bool,
+    any_name: bool,
     /// The directive that selects the load-balancing method. `None` means round robin.
-    pub mode: Option<&'a str>,
-    pub workers: Option<u8>,
-    pub resolvers: &'a [Ipv4Addr],
-    pub log: bool,
+    mode: Option<&'a str>,
+    workers: Option<u8>,
+    resolvers: &'a [Ipv4Addr],
+    log: bool,
     /// The proxies that all hosts trust.
-    pub trusted_proxies: &'a [IpNet],
-    pub hosts: Vec<Host<'a>>,
+    trusted_proxies: &'a [IpNet],
+    hosts: Vec<Host<'a>>,
 }
 
 /// A virtual host: one host name with its certificate and routes.
@@ -78,11 +81,23 @@ pub struct Pool {
     pub scheme: Scheme,
     /// The path that replaces the route's path in requests. With `None`, the path is passed on unchanged.
     pub path: Option<String>,
-    /// Whether requests pass through the [`router`], so that a change of the members needs no reload.
+    /// Whether requests pass through the router, a second Nginx, so that a change of the members needs no reload.
     pub is_routed: bool,
 }
 
-impl Nginx<'_> {
+impl<'a> Nginx<'a> {
+    /// Creates the settings of a web server. `hosts` are its sites, with their backends resolved.
+    pub fn for_webserver(spec: &'a Webserver, hosts: Vec<Host<'a>>) -> Self {
+        Self {
+            port: 80,
+            https_port: https_port_suffix(&spec.publish),
+            log: !spec.quiet,
+            trusted_proxies: &spec.trusted_proxies,
+            hosts,
+            ..Self::default()
+        }
+    }
+
     /// Generates the files for this Nginx: its configuration, certificates, password files and control script.
     pub fn config_dir(&self) -> ConfigDir {
         let mut dir = ConfigDir::new(include_str!("control.sh"));

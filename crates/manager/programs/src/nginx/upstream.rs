@@ -5,10 +5,7 @@ use super::{
     Pool, block, fingerprint,
     headers::{self, Module},
 };
-use crate::resource::{
-    config_dir::ca_file,
-    proxy::backends::{Member, Role},
-};
+use crate::proxy::{Member, Role, ca_file};
 use api::{
     Name,
     network::request_counters::nginx_counter_file,

@@ -1,0 +1,87 @@
+//! The inputs that Nginx and HAProxy share: the resolved addresses of backends, and the certificates of host names.
+
+use api::{Name, resource::Tls, spec::PublishedPort};
+use sha2::{Digest as _, Sha256};
+use std::net::SocketAddrV4;
+
+/// One resolved address of a backend.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Member {
+    /// An address such as `10.0.4.20:9000`, or a host name and port that the load balancer resolves through DNS.
+    pub target: String,
+    /// The name of the backend, if it has one.
+    pub label: Option<Name>,
+    /// The share of requests that this address gets, relative to the other backend addresses.
+    pub weight: u8,
+    /// Whether the target is a fixed container address in the cluster at which no healthy container is running at the moment.
+    pub vacant: bool,
+    pub role: Role,
+    /// The job whose requests are counted at this member, if its autoscaling rule needs that.
+    pub counted_for: Option<Name>,
+    /// The counters of this member's responses, while a guard tries a new revision.
+    pub trial: Option<TrialCounters>,
+}
+
+/// What a member of a backend stands for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Role {
+    /// The backend itself, or one of its instances.
+    Direct,
+    /// The holder of a job that has no ready instance. It is never checked, because a connection to it wakes the job.
+    Holder,
+    /// A job's holder, for use when all other members have failed.
+    Backup,
+}
+
+impl Member {
+    /// Creates a direct member without a label.
+    pub const fn new(target: String, weight: u8) -> Self {
+        Self { target, label: None, weight, vacant: false, role: Role::Direct, counted_for: None, trial: None }
+    }
+
+    /// Returns the member's socket address, or `None` if the member is a host name.
+    pub fn address(&self) -> Option<SocketAddrV4> {
+        self.target.parse().ok()
+    }
+
+    /// Returns the member's host name, or `None` if the member is an IP address.
+    pub fn dns_name(&self) -> Option<&str> {
+        self.target.split(':').next().filter(|_| self.address().is_none())
+    }
+
+    /// Returns this backend's server name in the HAProxy configuration. The name includes the address, so it changes when the
+    /// address does.
+    pub fn name(&self) -> String {
+        let label = if self.role == Role::Backup { Some("backup") } else { self.label.as_ref().map(Name::as_str) };
+        label.map_or_else(|| self.target.clone(), |label| format!("{label}:{}", self.target))
+    }
+}
+
+/// The names of the request counters of the old or the new instances in one trial.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TrialCounters {
+    /// The counter of all responses.
+    pub responses: Name,
+    /// The counter of the responses with a status from 500.
+    pub errors: Name,
+}
+
+/// The current HTTPS state of a host name.
+#[derive(Clone, Copy, Default)]
+pub struct Https<'a> {
+    /// The certificate to serve: the one issued through ACME, or else the one from the spec.
+    pub tls: Option<&'a Tls>,
+    /// The ACME account thumbprint with which HTTP-01 challenges are answered.
+    pub thumbprint: Option<&'a str>,
+}
+
+/// Returns the name of the file that holds these backend CA certificates. Sites with the same CAs share the file.
+pub(crate) fn ca_file(certificates: &str) -> String {
+    format!("ca-{}.crt", hex::encode(&Sha256::digest(certificates)[..16]))
+}
+
+/// Returns the `:PORT` suffix for redirects to HTTPS, or an empty string if port 443 is published as 443 or not at all.
+pub(crate) fn https_port_suffix(publish: &[PublishedPort]) -> String {
+    let port = publish.iter().filter(|port| port.container == 443).map(|port| port.host).min_by_key(|port| *port != 443);
+    port.filter(|port| *port != 443).map(|port| format!(":{port}")).unwrap_or_default()
+}
