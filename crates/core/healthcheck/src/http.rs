@@ -6,6 +6,7 @@ use http::{HeaderMap, StatusCode};
 use http_body_util::{BodyExt as _, Full};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use std::{
     collections::BTreeMap,
     io,
@@ -16,6 +17,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// The number of bytes after which [`status_line`] stops waiting for the end of the line.
 const MAX_STATUS_LINE_BYTES: usize = 1024;
+/// The ASCII characters that a request target cannot contain.
+const ESCAPED_IN_TARGET: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>').add(b'`');
 
 /// A request that is ready to be sent.
 pub type Request = http::Request<Full<Bytes>>;
@@ -52,15 +55,9 @@ pub fn request(
     let defaults = defaults.iter().copied().chain([("Accept", "*/*"), ("Connection", "close")]);
     let defaults = defaults.filter(|(name, _)| !headers.keys().any(|own| own.eq_ignore_ascii_case(name)));
     let headers = defaults.chain(headers.iter().map(|(name, value)| (name.as_str(), value.as_str())));
-    let builder = http::Request::builder().method(method).uri(escape(target));
+    let builder = http::Request::builder().method(method).uri(utf8_percent_encode(target, ESCAPED_IN_TARGET).to_string());
     let builder = headers.fold(builder, |builder, (name, value)| builder.header(name, value));
     builder.body(Full::new(Bytes::from(body.to_owned()))).map_err(|error| error.to_string())
-}
-
-/// Percent-encodes the bytes that a request target cannot contain.
-fn escape(target: &str) -> String {
-    let is_allowed = |byte: u8| byte.is_ascii_graphic() && !b"\"<>`".contains(&byte);
-    target.bytes().map(|byte| if is_allowed(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") }).collect()
 }
 
 /// Sends the request, and reads the response head and up to `max_body` bytes of the body.
@@ -170,6 +167,13 @@ mod tests {
         let mut sent = String::new();
         server.read_to_string(&mut sent).await.unwrap();
         (result, sent)
+    }
+
+    #[test]
+    fn only_what_a_target_cannot_contain_is_escaped() {
+        let line = Line { method: "GET", target: "/\t\x7f \"<>`%2F:@+?a=[b]&c" };
+        let built = request(line, &[], &BTreeMap::new(), "").unwrap();
+        assert_eq!(built.uri().to_string(), "/%09%7F%20%22%3C%3E%60%2F:@+?a=[b]&c");
     }
 
     #[tokio::test]

@@ -98,6 +98,7 @@
 //! The registry (TCP [`REGISTRY_PORT`]) has the paths of the OCI distribution specification, below `/v2/`.
 
 use crate::resource::Kind;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 /// TCP port of the control plane's API, and UDP port of its heartbeats.
 pub const MANAGER_PORT: u16 = 7443;
@@ -262,15 +263,8 @@ pub fn resources(kind: Kind) -> String {
 
 /// Percent-encodes `text` as one path segment (RFC 3986), including any `/` and `:`.
 pub fn segment(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            out.push(byte as char);
-        } else {
-            out.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    out
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    utf8_percent_encode(text, ESCAPED).to_string()
 }
 
 /// The mount path of a managed database's data volume in its container.
@@ -289,4 +283,15 @@ pub const PROJECT_DISCOVERY: &str = "/v1/agent/projects/{project}/discovery";
 /// Returns the server's directory with the socket for a project's endpoints. None of these directories contains another.
 pub fn discovery_dir(project: crate::project::ProjectId) -> String {
     if project.is_default() { DISCOVERY_DIR.to_owned() } else { format!("{DISCOVERY_DIR}-{project}") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_segment_keeps_only_unreserved_characters() {
+        assert_eq!(segment("aZ09-._~"), "aZ09-._~");
+        assert_eq!(segment("a/b:c %+*\né"), "a%2Fb%3Ac%20%25%2B%2A%0A%C3%A9");
+    }
 }

@@ -17,6 +17,7 @@ use axum::{
 };
 use base::supervise::Scope;
 use futures_util::StreamExt as _;
+use percent_encoding::percent_decode_str;
 use std::sync::Arc;
 
 /// Returns every route.
@@ -96,8 +97,7 @@ fn find_route(method: &str, path: &str) -> Result<(&'static Route, String)> {
     let path = path.trim_end_matches('/');
     let found = routes().filter_map(|route| Some((route, route.matches(method, path)?))).min_by_key(|(_, target)| target.len());
     let (route, target) = found.ok_or_else(|| Error::not_found(format!("page not found: {method} {path}")))?;
-    let escaped = format!("={}", target.replace('&', "%26").replace('+', "%2B"));
-    Ok((route, form_urlencoded::parse(escaped.as_bytes()).map(|(_, decoded)| decoded).collect()))
+    Ok((route, percent_decode_str(target).decode_utf8_lossy().into_owned()))
 }
 
 #[cfg(test)]
@@ -117,6 +117,7 @@ mod tests {
     fn a_name_in_a_path_may_contain_slashes() {
         let target = |path| find_route("GET", path).map(|(_, target)| target).ok();
         assert_eq!(target("/images/example.org/team%2Fapp:1/json").as_deref(), Some("example.org/team/app:1"));
+        assert_eq!(target("/images/a+b&c=d%20e/json").as_deref(), Some("a+b&c=d e"));
         assert_eq!(target("/services/web/logs").as_deref(), Some("web"));
         assert_eq!((target("/images/json").as_deref(), target("/other")), (Some(""), None));
     }

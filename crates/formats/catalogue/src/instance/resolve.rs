@@ -7,7 +7,7 @@ use crate::{
     instance::request::{DatabaseAccess, Request},
     template::{DatabasePart, Piece, Reference, Template},
 };
-use api::spec::limits;
+use api::{path::segment, spec::limits};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Debug)]
@@ -147,25 +147,11 @@ fn database_value(access: &DatabaseAccess, word: &str, part: DatabasePart) -> St
 
 fn database_url(access: &DatabaseAccess, word: &str) -> String {
     let DatabaseAccess { host, port, .. } = access;
-    let credentials = match (percent_encode(&access.user), percent_encode(&access.password)) {
+    let credentials = match (segment(&access.user), segment(&access.password)) {
         (user, password) if user.is_empty() && password.is_empty() => String::new(),
         (user, password) => format!("{user}:{password}@"),
     };
-    format!("{word}://{credentials}{host}:{port}/{}", percent_encode(&access.name))
-}
-
-/// Percent-encodes the characters that are special in URLs (RFC 3986, section 2.1).
-fn percent_encode(text: &str) -> String {
-    let mut out = String::new();
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            out.push(char::from(byte));
-        } else {
-            out.push('%');
-            out.push_str(&hex::encode_upper([byte]));
-        }
-    }
-    out
+    format!("{word}://{credentials}{host}:{port}/{}", segment(&access.name))
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ use crate::{
     paths::{dockerignore::Ignore, glob::Pattern, path},
     value::mode::Mode,
 };
+use percent_encoding::percent_decode_str;
 
 /// The file name for a download whose URL has no file name.
 const DEFAULT_DOWNLOAD_NAME: &str = "__unnamed__";
@@ -137,25 +138,24 @@ fn parse_sha256(text: String) -> Result<String, Problem> {
     if right { Ok(text.to_ascii_lowercase()) } else { Err(Problem::Checksum { text }) }
 }
 
-/// Returns the last segment of a URL's path, percent-decoded.
+/// Returns the last segment of a URL's path. The path is percent-decoded, unless the result is not valid UTF-8.
 fn file_name(url: &str) -> String {
     let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
     let path = rest.split(['?', '#']).next().unwrap_or_default();
-    let path = percent_decode(path.split_once('/').map_or("", |(_, path)| path));
+    let path = path.split_once('/').map_or("", |(_, path)| path);
+    let path = percent_decode_str(path).decode_utf8().unwrap_or_else(|_| path.into());
     let name = path.trim_end_matches('/').rsplit('/').next().unwrap_or_default();
     if matches!(name, "" | "." | "..") || name.contains('\0') { DEFAULT_DOWNLOAD_NAME.to_owned() } else { name.to_owned() }
 }
 
-/// Decodes escapes such as `%20`. Returns `text` unchanged if the result is not valid UTF-8.
-fn percent_decode(text: &str) -> String {
-    let mut bytes = Vec::new();
-    let mut rest = text.as_bytes();
-    while let Some((first, after)) = rest.split_first() {
-        let digits = after.get(..2).filter(|_| *first == b'%').and_then(|two| std::str::from_utf8(two).ok());
-        let value =
-            digits.filter(|two| two.bytes().all(|b| b.is_ascii_hexdigit())).and_then(|two| u8::from_str_radix(two, 16).ok());
-        bytes.push(value.unwrap_or(*first));
-        rest = if value.is_some() { after.get(2..).unwrap_or_default() } else { after };
+#[cfg(test)]
+mod tests {
+    use super::file_name;
+
+    #[test]
+    fn the_name_of_a_download_is_decoded() {
+        for (path, name) in [("a%20b+%c3%A9", "a b+é"), ("a%2Fb", "b"), ("%zz%+1%", "%zz%+1%"), ("a%20%FF", "a%20%FF")] {
+            assert_eq!(file_name(&format!("https://example.com/{path}")), name);
+        }
     }
-    String::from_utf8(bytes).unwrap_or_else(|_| text.to_owned())
 }

@@ -3,6 +3,7 @@
 use super::config_files;
 use crate::error::{Result, io_error};
 use model::collections::Order as _;
+use percent_encoding::percent_decode_str;
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -180,23 +181,11 @@ fn with_uri(source: &Source, uri: &str) -> Source {
         let (login, _) = rest.split('/').next()?.rsplit_once('@')?;
         let (user, password) = login.split_once(':').unwrap_or((login, ""));
         let uri = format!("{scheme}://{}", rest.get(login.len() + 1..)?);
-        Some((format!("machine {uri} login {} password {}\n", percent_decode(user), percent_decode(password)), uri))
+        let [user, password] = [user, password].map(|text| percent_decode_str(text).decode_utf8_lossy());
+        Some((format!("machine {uri} login {user} password {password}\n"), uri))
     });
     let (login, uri) = split.map_or((None, uri), |(login, uri)| (Some(login), uri));
     Source { uri, login, ..source.clone() }
-}
-
-/// Undoes percent-encoding.
-fn percent_decode(text: &str) -> String {
-    let mut parts = text.split('%');
-    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
-    for part in parts {
-        match part.split_at_checked(2).and_then(|(digits, rest)| Some((u8::from_str_radix(digits, 16).ok()?, rest))) {
-            Some((byte, rest)) => bytes.extend(std::iter::once(byte).chain(rest.bytes())),
-            None => bytes.extend(std::iter::once(b'%').chain(part.bytes())),
-        }
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
 }
 
 /// Returns the sources that might serve `release`. Sources for that release and flat repositories come first, followed by the

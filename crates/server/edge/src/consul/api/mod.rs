@@ -15,7 +15,6 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use model::{Error, Result};
 use reply::Reply;
 use request::call::ApiCall;
-pub(super) use request::call::percent_decode as percent_decoded;
 use std::{
     convert::Infallible,
     net::{IpAddr, SocketAddr},

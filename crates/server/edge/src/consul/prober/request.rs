@@ -8,6 +8,7 @@ use healthcheck::{
     tls::Trust,
 };
 use http::{Uri, header::LOCATION};
+use percent_encoding::percent_decode_str;
 
 /// The maximum number of requests in one check. It limits redirects in the same way as Go's HTTP client.
 const REQUESTS_MAX: usize = 10;
@@ -109,7 +110,7 @@ async fn open(url: &Uri, request: &Request, protocol: &str) -> Result<Box<dyn St
 /// Builds the request. The check's own headers replace the defaults.
 fn build(url: &Uri, request: &Request) -> Result<client::Request, String> {
     let login = url.authority().and_then(|authority| authority.as_str().rsplit_once('@'));
-    let login = login.map(|(login, _)| format!("Basic {}", STANDARD.encode(crate::consul::api::percent_decoded(login, false))));
+    let login = login.map(|(login, _)| format!("Basic {}", STANDARD.encode(percent_decode_str(login).collect::<Vec<u8>>())));
     let mut defaults = vec![("Host", host_header(url)), ("User-Agent", "Roost")];
     defaults.extend(login.as_deref().map(|login| ("Authorization", login)));
     let target = url.query().map_or_else(|| url.path().to_owned(), |query| format!("{}?{query}", url.path()));
@@ -130,6 +131,13 @@ async fn send(url: &Uri, request: &Request) -> Result<Response, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_login_of_a_url_is_decoded_to_bytes() {
+        let url = parse("http://me:p%40s+%FF@a.example/").unwrap();
+        let built = build(&url, &Request::default()).unwrap();
+        assert_eq!(built.headers()["authorization"], format!("Basic {}", STANDARD.encode(b"me:p@s+\xff")));
+    }
 
     #[test]
     fn redirect_targets_are_resolved_against_the_url() {

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use discovery::filter::Filter;
 use http::{Method, header::ACCEPT, request};
 use model::{Error, Result};
+use percent_encoding::percent_decode_str;
 use serde::de::DeserializeOwned;
 use std::{net::IpAddr, time::Duration};
 
@@ -30,10 +31,10 @@ pub struct ApiCall {
 impl ApiCall {
     /// Parses the path, query and headers of a request.
     pub fn new(head: &request::Parts, body: Bytes, from: IpAddr) -> Self {
-        let path = percent_decode(head.uri.path().trim_start_matches('/'), false);
+        let path = percent_decode_str(head.uri.path().trim_start_matches('/')).decode_utf8_lossy().into_owned();
         let query = head.uri.query().unwrap_or_default().split('&').filter(|part| !part.is_empty());
         let query = query.map(|part| part.split_once('=').unwrap_or((part, "")));
-        let query = query.map(|(name, value)| (percent_decode(name, true), percent_decode(value, true)));
+        let query = query.map(|(name, value)| (decode_parameter(name), decode_parameter(value)));
         let header = |name: &str| head.headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
         let from_headers =
             PARAMETER_HEADERS.iter().filter_map(|(name, parameter)| Some(((*parameter).to_owned(), header(name)?)));
@@ -117,23 +118,20 @@ impl ApiCall {
     }
 }
 
-/// Percent-decodes a part of a URL. If `plus` is set, `+` is decoded as a space, as in a query string.
-pub fn percent_decode(text: &str, plus: bool) -> String {
-    if !text.contains(['%', '+']) {
-        return text.to_owned();
+/// Decodes the name or the value of a query parameter, in which `+` stands for a space.
+fn decode_parameter(text: &str) -> String {
+    percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy().into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_plus_is_a_space_only_in_the_query() {
+        let (head, ()) = http::Request::get("/v1/kv/a+b%20%c3%A9%zz%FF?a+b=c+%2B%26%").body(()).unwrap().into_parts();
+        let call = ApiCall::new(&head, Bytes::new(), IpAddr::from([127, 0, 0, 1]));
+        assert_eq!(call.path, "v1/kv/a+b é%zz\u{fffd}");
+        assert_eq!(call.query, [("a b".to_owned(), "c +&%".to_owned())]);
     }
-    let (mut out, bytes, mut at) = (Vec::with_capacity(text.len()), text.as_bytes(), 0);
-    while let Some(byte) = bytes.get(at) {
-        let hex = text.get(at + 1..at + 3).and_then(|hex| u8::from_str_radix(hex, 16).ok());
-        match (byte, hex) {
-            (b'%', Some(value)) => {
-                out.push(value);
-                at += 2;
-            }
-            (b'+', _) if plus => out.push(b' '),
-            _ => out.push(*byte),
-        }
-        at += 1;
-    }
-    String::from_utf8_lossy(&out).into_owned()
 }
