@@ -6,6 +6,8 @@ mod create;
 mod flag_table;
 mod line;
 pub mod node;
+#[cfg(test)]
+mod parity_tests;
 pub mod service;
 #[cfg(test)]
 mod tests;

@@ -1,0 +1,104 @@
+//! Compares the job of `roost service create` with the job that the Docker Engine API creates for the same service.
+
+use super::service::SwarmServiceCommand;
+use crate::{
+    args::Command,
+    command::{job::JobCommand, service::ServiceCommand},
+    parser::lazy_subcommands::Deferred,
+};
+use api::{
+    Bytes, Span,
+    spec::{JobDefinition, Strategy, TaskRules},
+};
+use dockermap::{
+    fields,
+    identifier::SERVICE_LABEL,
+    network::Directory,
+    swarm::{Change, References, ServiceSpec},
+};
+
+/// Returns the job that `roost service create` requests with these arguments.
+fn from_flags(arguments: &str) -> JobDefinition {
+    let words = shlex::split(&format!("roost service create --name web {arguments}")).unwrap();
+    let Ok(Command::Service(Deferred(ServiceCommand::Swarm(SwarmServiceCommand::Create(create))))) =
+        crate::parse_generated(words)
+    else {
+        panic!("{arguments} is not valid for service create")
+    };
+    let JobCommand::Add(add) = crate::parse_job_command(create.translate().unwrap()).unwrap() else { panic!("expected job add") };
+    let definition = add.settings.definition(add.base.as_deref().unwrap(), add.command.clone()).unwrap();
+    JobDefinition { count: add.count.map(|count| u32::try_from(count).unwrap()), ..definition }
+}
+
+/// Returns the job that the Engine API requests for a spec with these fields, without the settings that it adds to every service.
+fn from_spec(json_fields: &str) -> JobDefinition {
+    let body = [r#"{"Name": "web", "#, json_fields, "}"].concat();
+    let spec = fields::decode::<ServiceSpec>(body.as_bytes(), ServiceSpec::FIELDS).unwrap().strict().unwrap();
+    let references = References { networks: Directory::default(), files: Vec::new(), servers: Vec::new() };
+    let mut job = Change::create(spec, &references).unwrap().definition;
+    assert_eq!(job.template.labels.remove(SERVICE_LABEL).as_deref(), Some("web"));
+    assert_eq!(job.template.stack.take().unwrap().name.as_str(), "swarm");
+    assert_eq!(std::mem::take(&mut job.placement.strategy), Strategy::Spread);
+    assert_eq!(job.update.monitor.take(), Some(Span::seconds(5)));
+    job
+}
+
+#[test]
+fn a_container_is_the_same_from_flags_and_from_a_spec() {
+    let flags = "-e A=1 --container-label tier=front -u app -w /srv --entrypoint /init --hostname www --host db:192.0.2.7 \
+        --dns-search example.org --group audio --cap-add cap_net_admin --cap-drop CHOWN --init --read-only --stop-signal SIGINT \
+        --stop-grace-period 3s --ulimit nofile=10:20 --sysctl net.core.somaxconn=64 --mount type=volume,source=data,target=/data \
+        --limit-memory 2G --reserve-memory 1G --limit-pids 50 --log-driver journald --log-opt max-file=2 a/b serve";
+    let spec = r#""TaskTemplate": {
+        "ContainerSpec": {
+            "Image": "a/b", "Command": ["/init"], "Args": ["serve"], "Env": ["A=1"], "Labels": {"tier": "front"},
+            "User": "app", "Dir": "/srv", "Hostname": "www", "Hosts": ["192.0.2.7 db"], "DNSConfig": {"Search": ["example.org"]},
+            "Groups": ["audio"], "CapabilityAdd": ["CAP_NET_ADMIN"], "CapabilityDrop": ["CAP_CHOWN"],
+            "Init": true, "ReadOnly": true, "StopSignal": "SIGINT", "StopGracePeriod": 3000000000,
+            "Ulimits": [{"Name": "nofile", "Soft": 10, "Hard": 20}], "Sysctls": {"net.core.somaxconn": "64"},
+            "Mounts": [{"Type": "volume", "Source": "data", "Target": "/data"}]
+        },
+        "Resources": {"Limits": {"MemoryBytes": 2147483648, "Pids": 50}, "Reservations": {"MemoryBytes": 1073741824}},
+        "LogDriver": {"Name": "journald", "Options": {"max-file": "2"}}
+    }"#;
+    assert_eq!(from_flags(flags), from_spec(spec));
+}
+
+#[test]
+fn modes_placement_ports_and_updates_are_the_same_from_flags_and_from_a_spec() {
+    let flags = "--replicas 3 -p published=53,target=5353,protocol=udp --update-parallelism 0 --update-delay 2s \
+        --constraint node.labels.zone==a --constraint node.hostname==s1 --replicas-max-per-node 3 a/b";
+    let spec = r#""Mode": {"Replicated": {"Replicas": 3}},
+        "EndpointSpec": {"Ports": [{"PublishedPort": 53, "TargetPort": 5353, "Protocol": "udp"}]},
+        "UpdateConfig": {"Parallelism": 0, "Delay": 2000000000},
+        "TaskTemplate": {
+            "ContainerSpec": {"Image": "a/b"},
+            "Placement": {"Constraints": ["node.labels.zone==a", "node.hostname==s1"], "MaxReplicas": 3}
+        }"#;
+    assert_eq!(from_flags(flags), from_spec(spec));
+    let spec = r#""Mode": {"Global": {}},
+        "TaskTemplate": {"ContainerSpec": {"Image": "a/b"}, "RestartPolicy": {"Condition": "on-failure"}}"#;
+    assert_eq!(from_flags("--mode global --restart-condition on-failure a/b"), from_spec(spec));
+}
+
+#[test]
+fn a_limit_also_reserves_only_from_flags() {
+    let reserved = |job: JobDefinition| job.template.containers[0].limits.reserved_memory();
+    let spec = r#""TaskTemplate": {"ContainerSpec": {"Image": "a/b"}, "Resources": {"Limits": {"MemoryBytes": 1073741824}}}"#;
+    assert_eq!((reserved(from_flags("--limit-memory 1G a/b")), reserved(from_spec(spec))), (Bytes(1 << 30), Bytes(0)));
+}
+
+#[test]
+fn a_service_that_is_not_restarted_is_a_task_only_from_flags() {
+    assert_eq!(from_flags("--restart-condition none a/b").task, Some(TaskRules::default()));
+    let job = from_spec(r#""TaskTemplate": {"ContainerSpec": {"Image": "a/b"}, "RestartPolicy": {"Condition": "none"}}"#);
+    assert!(job.task.is_none() && job.template.persistent);
+}
+
+#[test]
+fn a_job_mode_has_other_defaults_from_flags_than_from_a_spec() {
+    let rules = |job: JobDefinition| job.task.map(|task| (task.retries, task.parallelism, task.keep_instances));
+    assert_eq!(rules(from_flags("--mode replicated-job a/b")), Some((3, None, false)));
+    let spec = r#""Mode": {"ReplicatedJob": {}}, "TaskTemplate": {"ContainerSpec": {"Image": "a/b"}}"#;
+    assert_eq!(rules(from_spec(spec)), Some((TaskRules::UNLIMITED, Some(1), true)));
+}
