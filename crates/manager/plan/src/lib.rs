@@ -57,7 +57,7 @@ pub use resource::proxy::backends::missing::{MissingBackend, missing_backend};
 pub use resource::proxy::certificates::{acme_hosts, order_due};
 pub use resource::{
     Expansion, admit_record, builtin,
-    db::{advance_upgrade, clients::database_allowing, database_validation_files, upgrade_helper},
+    db::{advance_upgrade, clients::database_allowing, upgrade_helper},
     expand, expand_record,
     expander::Expander,
     network::default_bgp::set_default_network,

@@ -22,22 +22,22 @@ pub struct ConfigFile {
 
 impl ConfigDir {
     /// Creates a directory that contains only the given control script.
-    pub fn new(script: &str) -> Self {
+    pub(crate) fn new(script: &str) -> Self {
         Self(vec![ConfigFile { name: SCRIPT.to_owned(), text: ProjectedText::Plain(script.into()), mode: 0o555 }])
     }
 
     /// Adds a file that every user in the container can read.
-    pub fn add_text(&mut self, name: &str, text: impl Into<Arc<str>>) {
+    pub(crate) fn add_text(&mut self, name: &str, text: impl Into<Arc<str>>) {
         self.0.push(ConfigFile { name: name.to_owned(), text: ProjectedText::Plain(text.into()), mode: 0o444 });
     }
 
     /// Adds a secret that only root can read.
-    pub fn add_secret(&mut self, name: &str, secret: &Secret) {
+    pub(crate) fn add_secret(&mut self, name: &str, secret: &Secret) {
         self.add_sealed(name, secret, 0o400);
     }
 
     /// Adds a secret that worker processes can read too.
-    pub fn add_shared_secret(&mut self, name: &str, secret: &Secret) {
+    pub(crate) fn add_shared_secret(&mut self, name: &str, secret: &Secret) {
         self.add_sealed(name, secret, 0o440);
     }
 
@@ -50,7 +50,7 @@ impl ConfigDir {
     }
 
     /// Adds a certificate as `<name>.crt` and its key as `<name>.crt.key`, where HAProxy expects to find it.
-    pub fn add_certificate(&mut self, name: &str, tls: &Tls) {
+    pub(crate) fn add_certificate(&mut self, name: &str, tls: &Tls) {
         self.add_text(&format!("{name}.crt"), Arc::clone(&tls.certificate));
         self.add_secret(&format!("{name}.crt.key"), &tls.key);
     }

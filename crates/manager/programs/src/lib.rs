@@ -8,6 +8,7 @@
 //! this crate can therefore reload or restart users' web servers and databases.
 
 mod config_dir;
+pub mod database;
 pub mod haproxy;
 pub mod keepalived;
 pub mod nginx;

@@ -4,7 +4,6 @@
 //! the replica's data in the volume of the same name. The name therefore always resolves to the primary.
 
 pub mod clients;
-mod sql;
 mod upgrade;
 
 pub use upgrade::{advance_upgrade, upgrade_helper};
@@ -13,33 +12,28 @@ use super::{Expansion, container_spec, managed_container, part_name};
 use crate::storage::conflicts;
 use api::{
     Bytes, ClusterState, Cpu, Error, Name, Result, Span,
-    assignment::ProjectedText,
     cluster::{
         generations::{ConflictCause, ConflictSubject},
         server::Liveness,
     },
-    network::request_chain::control_command,
     plan::Placement,
     primitives::name::database_volume,
     report::{InstanceReport, Phase},
     resource::{
         Db, Kind, Record, Spec,
         db::{
-            DATA, Engine, History, TlsMode, Upgrade, UpgradePhase,
+            DATA, History, Upgrade, UpgradePhase,
             settings::{self, TABLE_NAME_CASE},
         },
     },
-    spec::{ContainerSpec, ContainerTemplate, HealthCheck, Mount, PodTemplate, Power, Probe},
+    spec::{ContainerSpec, ContainerTemplate, Mount, PodTemplate, Power},
 };
 use ipnet::Ipv4Net;
-use programs::ConfigDir;
+use programs::{
+    ConfigDir,
+    database::{self, Instance, Role, STOP_GRACE},
+};
 use std::net::Ipv4Addr;
-
-/// The health check's start period. It is long because crash recovery and a replica's initial copy take time in proportion to the
-/// data size.
-const START_PERIOD: Span = Span::seconds(86_400);
-/// The grace period for stopping a database. A clean shutdown has to write all dirty pages.
-const STOP_GRACE: Span = Span::seconds(120);
 
 /// Validates a database spec, and fills in its allowed address ranges and its `history` field. Rejects a change of server unless
 /// it safely promotes the replica.
@@ -148,7 +142,7 @@ pub fn expand(state: &ClusterState, record: &Record, spec: &Db) -> Expansion {
     let pod = |container: &Name, server: &Name, out: &mut Expansion| {
         let upgraded = starting.filter(|_| *server == spec.server).map(|upgrade| upgraded_spec(spec, upgrade));
         let own = upgraded.as_ref().unwrap_or(spec);
-        let role = if *server == spec.server { "primary" } else { "replica" };
+        let role = if *server == spec.server { Role::Primary } else { Role::Replica };
         let main = managed_container::template(config_dir(state, name, own, role), container, &own.image, out);
         PodTemplate {
             allow: spec.allow.clone(),
@@ -191,7 +185,7 @@ fn upgraded_spec(spec: &Db, upgrade: &Upgrade) -> Db {
 fn add_upgrade_helper(state: &ClusterState, record: &Record, spec: &Db, out: &mut Expansion) {
     let upgrade = spec.upgrades.active().filter(|upgrade| upgrade.phase != UpgradePhase::Starting);
     let Some((upgrade, name)) = upgrade.zip(upgrade_helper(&record.name).ok()) else { return };
-    let main = managed_container::template(config_dir(state, &record.name, spec, "upgrade"), &name, &upgrade.image, out);
+    let main = managed_container::template(config_dir(state, &record.name, spec, Role::Upgrade), &name, &upgrade.image, out);
     let mut main = ContainerTemplate { health: None, ..configure_container(main, &record.name, spec) };
     // The helper has the primary's limits. It reserves almost nothing, because the primary is idle while the helper works.
     main.limits.memory_reservation = spec.limits.memory.map(|_| Bytes(16 << 20));
@@ -201,71 +195,22 @@ fn add_upgrade_helper(state: &ClusterState, record: &Record, spec: &Db, out: &mu
     out.containers.push(ContainerSpec { name, server, created: upgrade.started, ..container_spec(record, template) });
 }
 
-/// Returns the files with which a running database container validates the settings, limits and certificate of this spec.
-pub fn database_validation_files(spec: &Db) -> Vec<(String, ProjectedText)> {
-    let mut dir = ConfigDir::new("");
-    add_settings(&mut dir, spec);
-    dir.contents()
-}
-
-fn add_settings(dir: &mut ConfigDir, spec: &Db) {
-    dir.add_text("settings", settings::render(&spec.settings, spec.limits));
-    dir.add_text("tls", spec.tls.mode.as_str());
-    spec.tls.active_certificate().into_iter().for_each(|tls| dir.add_certificate("server", tls));
-}
-
-fn config_dir(state: &ClusterState, name: &Name, spec: &Db, role: &str) -> ConfigDir {
-    let mut dir = ConfigDir::new(include_str!("control.sh"));
-    let server = spec.replica.as_ref().filter(|_| role == "replica").unwrap_or(&spec.server);
-    let upgrade = spec.upgrades.latest.as_ref().map(|upgrade| format!("{} {}\n", upgrade.phase.as_str(), upgrade.started.0));
-    dir.add_text("upgrade", upgrade.unwrap_or_else(|| "none 0\n".to_owned()));
-    dir.add_text("settings.sh", include_str!("settings.sh"));
-    dir.add_text("upgrade.sh", include_str!("upgrade.sh"));
-    add_settings(&mut dir, spec);
+/// Returns the files of one of a database's containers, with the values that they need from the cluster state.
+fn config_dir(state: &ClusterState, name: &Name, spec: &Db, role: Role) -> ConfigDir {
+    let server = spec.replica.as_ref().filter(|_| role == Role::Replica).unwrap_or(&spec.server);
     let domain = state.cluster.as_ref().map_or("internal", |cluster| cluster.domain.as_str());
-    let number = state.servers.get(server).map_or(0, |server| server.number);
-    dir.add_text("role", format!("{role} {} {name}.{domain} {number}\n", spec.history.replica.0));
-    dir.add_secret("replication", &spec.replication);
-    spec.users.iter().for_each(|(user, own)| dir.add_secret(&format!("password.{user}"), &own.password));
-    let replica = spec.replica.as_ref().and_then(|server| subnet(state, server));
-    match spec.engine {
-        Engine::Mysql => {
-            dir.add_text("engine.sh", include_str!("mysql.sh"));
-            dir.add_text("engine_settings.sh", include_str!("mysql_settings.sh"));
-            dir.add_text("engine_upgrade.sh", include_str!("mysql_upgrade.sh"));
-            dir.add_text("engine_raw.sh", include_str!("mysql_raw.sh"));
-            dir.add_text("my.cnf", include_str!("my.cnf"));
-            dir.add_text("wanted.sql", sql::mysql(spec));
-            dir.add_text("init_connect.sql", sql::init_connect(spec, replica));
-        }
-        Engine::Postgresql => {
-            dir.add_text("engine.sh", include_str!("postgresql.sh"));
-            dir.add_text("engine_settings.sh", include_str!("postgresql_settings.sh"));
-            dir.add_text("engine_upgrade.sh", include_str!("postgresql_upgrade.sh"));
-            dir.add_text("engine_raw.sh", include_str!("postgresql_raw.sh"));
-            dir.add_text("wanted.sql", sql::postgresql(spec));
-            let kind = if spec.tls.mode == TlsMode::Required { "\nhostssl " } else { "\nhost " };
-            dir.add_text("pg_hba.conf", sql::hba(spec, replica).replace("\nhost ", kind));
-        }
-    }
-    dir
+    let instance = Instance {
+        role,
+        primary_host: format!("{name}.{domain}"),
+        server_number: state.servers.get(server).map_or(0, |server| server.number),
+        replica_subnet: spec.replica.as_ref().and_then(|server| subnet(state, server)),
+    };
+    database::config_dir(spec, &instance)
 }
 
 fn configure_container(mut main: ContainerTemplate, name: &Name, spec: &Db) -> ContainerTemplate {
-    let engine = spec.engine;
     (main.limits.memory, main.limits.cpu) = (spec.limits.memory, spec.limits.cpu);
     main.mounts.push(Mount { source: database_volume(name), target: DATA.to_owned(), read_only: false, ..Default::default() });
-    main.health = Some(HealthCheck {
-        start_period: START_PERIOD,
-        start_interval: Some(Span::millis(300)),
-        timeout: Span::seconds(10),
-        ..HealthCheck::new(Probe::Command(control_command(&["ready"])))
-    });
-    // As PID 1, PostgreSQL would treat the exit of any orphaned process as a crash. On SIGTERM it would wait for every client to
-    // disconnect.
-    main.tuning.init = true;
-    main.tuning.stop_signal = Some(if engine == Engine::Postgresql { "INT" } else { "TERM" }.to_owned());
-    // PostgreSQL's parallel queries need more than the default 64M of shared memory. Only the part in use consumes memory.
-    main.tuning.shm = Some(Bytes(1 << 30));
+    database::configure_process(&mut main, spec.engine);
     main
 }

@@ -14,10 +14,7 @@ use api::{
     cluster::event::EventReason,
     operation::{OperationKind, OperationProgress, OperationResult},
     path,
-    resource::{
-        self, Db, Record,
-        db::{DATA, Engine},
-    },
+    resource::{self, Db, Record, db::DATA},
     view::ChangeSummary,
 };
 use operation::{Context, Procedure, Start};
@@ -132,10 +129,7 @@ impl Databases {
 
     /// Downloads the file in which the stopped primary recorded its last transaction, as an archive.
     async fn primary_position(&self, name: &Name, promotion: &Promotion) -> Result<Vec<u8>> {
-        let file = match promotion.engine {
-            Engine::Mysql => "mysql/changes.state",
-            Engine::Postgresql => "postgresql/global/pg_control",
-        };
+        let file = programs::database::position_file(promotion.engine);
         let (state, from) = (self.cluster.state(), &promotion.from);
         let url = format!("{}/{}/archive?path={DATA}/{file}", path::INSTANCES, managed_services::placement(&state, name)?.id);
         let download = self.agents.of(&state, from)?.download(&url).await;

@@ -53,7 +53,7 @@ impl Databases {
         let runs = view::record_containers(state, record);
         let is_stuck = !next.stopped && !runs.iter().any(|runs| runs.name == *name && runs.serves);
         let Some(running) = runs.iter().find(|runs| runs.serves) else { return Ok(Restart(is_stuck)) };
-        let files = self.managed.archive(plan::database_validation_files(next))?;
+        let files = self.managed.archive(programs::database::validation_files(next))?;
         let unchecked = || Error::failed(format!("{name} cannot check its new settings, so nothing was changed"));
         let checked = timeout(CHECK_TIMEOUT, self.managed.run(&running.name, "check", &files)).await;
         let (ended, output) = checked.map_err(|_| unchecked())?.map_err(|error| unchecked().detail(error.message))?;
