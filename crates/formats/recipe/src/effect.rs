@@ -1,6 +1,6 @@
 //! Effects: the work that each build step requires of the executor, with all variables expanded.
 
-use crate::{dockerfile::instruction::Network, parse::mount::Sharing, plan::StageId, value::mode::Mode};
+use crate::{dockerfile::instruction::Network, parse::mount::Sharing, stage_id::StageId, value::mode::Mode};
 use serde::{Deserialize, Serialize};
 
 /// The work that one build step requires, with all variables expanded.

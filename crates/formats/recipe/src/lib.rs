@@ -76,6 +76,7 @@ mod lexer;
 mod parse;
 pub mod paths;
 mod plan;
+mod stage_id;
 mod suggest;
 mod value;
 
@@ -91,7 +92,8 @@ pub use lexer::heredoc::Heredoc;
 pub use parse::from::FromInstruction;
 pub use parse::mount::Sharing;
 pub use paths::dockerignore::Ignore;
-pub use plan::{Base, Options, Plan, Stage, StageId};
+pub use plan::{Base, Options, Plan, Stage};
+pub use stage_id::StageId;
 pub use value::mode::Mode;
 pub use value::platform::Platform;
 

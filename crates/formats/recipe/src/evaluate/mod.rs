@@ -15,7 +15,8 @@ use crate::{
     expand::{self, MAX_TOTAL_EXPANDED_BYTES},
     parse,
     paths::path,
-    plan::{Plan, Scope, Stage, StageId},
+    plan::{Plan, Scope, Stage},
+    stage_id::StageId,
 };
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -1,10 +1,11 @@
 //! The dependency graph of a build's stages.
 
-use super::{StageId, names::StageNames};
+use super::names::StageNames;
 use crate::{
     dockerfile::Dockerfile,
     effect::Origin,
     error::{Error, Problem},
+    stage_id::StageId,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque, btree_map::Entry};
 

@@ -4,7 +4,6 @@ mod graph;
 mod names;
 mod scope;
 
-pub use names::StageId;
 pub use scope::PROXY_ARGS;
 pub(crate) use scope::Scope;
 
@@ -16,6 +15,7 @@ use crate::{
     effect::Origin,
     error::{Error, Problem},
     parse::{self, mount},
+    stage_id::StageId,
     suggest,
     value::platform::Platform,
 };

@@ -1,19 +1,6 @@
 //! Looks up stages by name or number.
 
-use crate::dockerfile::Dockerfile;
-use serde::{Deserialize, Serialize};
-use std::fmt;
-
-/// Identifies a stage by the position of its `FROM` in the file, counted from 0.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct StageId(pub usize);
-
-impl fmt::Display for StageId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
+use crate::{dockerfile::Dockerfile, stage_id::StageId};
 
 /// The optional names of a file's stages, indexed by stage number.
 #[derive(Clone, Debug)]

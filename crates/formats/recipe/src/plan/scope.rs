@@ -1,6 +1,6 @@
 //! The scope that all stages of a build share: stage names, global arguments and the values of `--build-arg`.
 
-use super::{Base, Options, StageId, names::StageNames};
+use super::{Base, Options, names::StageNames};
 use crate::{
     dockerfile::{
         Dockerfile,
@@ -11,6 +11,7 @@ use crate::{
     error::{Error, Location, Problem},
     expand::{self, MAX_TOTAL_EXPANDED_BYTES},
     parse::from::SCRATCH,
+    stage_id::StageId,
     value::platform::Platform,
 };
 use model::error::suggest::nearest;
