@@ -5,7 +5,7 @@ use api::spec::HostInstance;
 use serde_json::{Value, json};
 
 use crate::compile::read::items;
-use crate::status::document::without_nulls;
+use crate::document::without_nulls;
 
 /// The annotation of such a Pod, which holds a [`HostInstance`] with a local name.
 const HOST: &str = "roost/runs-beside";

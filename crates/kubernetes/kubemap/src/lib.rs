@@ -3,10 +3,12 @@
 
 pub mod claims;
 pub mod compile;
+mod document;
 pub mod ephemeral;
 pub mod fields;
 pub mod finalizers;
 pub mod ingress_class;
 pub mod names;
 pub mod pod_security;
+mod snapshot;
 pub mod status;

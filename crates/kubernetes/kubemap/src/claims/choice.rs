@@ -8,8 +8,7 @@ use plan::storage::volume::{accessible_from, external};
 use super::supply::{candidates, class_of};
 use super::{Backing, Claim, ClaimTemplate, PersistentVolume, TemplateSlot, named_claims};
 use crate::compile::{self, Input};
-use crate::status::Snapshot;
-use crate::status::snapshot::Stored;
+use crate::snapshot::{Snapshot, Stored};
 
 /// The first pod that is to mount a claim.
 struct Consumer {

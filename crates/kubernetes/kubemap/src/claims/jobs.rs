@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::{Claim, ClaimTemplate, TemplateSlot};
 use crate::compile::read::items;
-use crate::status::Snapshot;
+use crate::snapshot::Snapshot;
 
 /// Returns the names of the claims among the volumes of a workload's pods.
 pub fn named_claims(kind: Kind, document: &Value) -> impl Iterator<Item = &str> {

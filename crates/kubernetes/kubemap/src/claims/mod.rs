@@ -23,8 +23,8 @@ use kubeobject::Kind;
 use serde_json::Value;
 
 use crate::names;
-use crate::status::snapshot::Stored;
-use crate::status::{FormerIdentity, Snapshot};
+use crate::snapshot::marks::FormerIdentity;
+use crate::snapshot::{Snapshot, Stored};
 
 /// A stored or derived claim.
 #[derive(Clone, Debug)]

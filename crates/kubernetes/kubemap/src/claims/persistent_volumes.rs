@@ -8,9 +8,8 @@ use serde_json::{Value, json};
 use super::deletion_time;
 use crate::compile::pod::placement::node_term;
 use crate::compile::read::{absolute, flag, given, items, millis, selector, text, text_map, texts};
-use crate::status::Snapshot;
-use crate::status::document::CLASS;
-use crate::status::snapshot::Stored;
+use crate::document::CLASS;
+use crate::snapshot::{Snapshot, Stored};
 
 /// A stored PersistentVolume.
 #[derive(Clone, Copy)]

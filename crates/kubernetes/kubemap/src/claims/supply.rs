@@ -7,9 +7,8 @@ use serde_json::Value;
 
 use super::{Backing, Claim, PersistentVolume};
 use crate::compile::read::text;
-use crate::status::Snapshot;
-use crate::status::document::CLASS;
-use crate::status::snapshot::Stored;
+use crate::document::CLASS;
+use crate::snapshot::{Snapshot, Stored};
 
 /// The classes that common distributions have for their default storage.
 const COMMON_CLASSES: [&str; 5] = [CLASS, "default", "standard", "local-path", "hostpath"];

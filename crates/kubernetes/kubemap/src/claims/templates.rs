@@ -11,10 +11,9 @@ use plan::storage::locality::holders;
 use serde_json::{Value, json};
 
 use super::{Claim, PersistentVolume, Supply, supply};
+use crate::document::{entries, set, text, without_nulls};
 use crate::names;
-use crate::status::Snapshot;
-use crate::status::document::{entries, set, text, without_nulls};
-use crate::status::snapshot::Stored;
+use crate::snapshot::{Snapshot, Stored};
 
 /// One entry of `volumeClaimTemplates`.
 #[derive(Clone)]

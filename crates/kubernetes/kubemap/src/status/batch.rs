@@ -4,9 +4,9 @@ use api::report::Phase;
 use plan::workload::runs;
 use serde_json::{Value, json};
 
-use super::document::{condition, explained, positive, time};
 use super::pods;
 use super::workload::{Workload, job_identity};
+use crate::document::{condition, explained, positive, time};
 
 pub(super) fn job(workload: &Workload<'_>) -> Value {
     let (pods, task) = (pods::of(workload), workload.task().cloned().unwrap_or_default());

@@ -7,11 +7,11 @@ use api::spec::Portion;
 use kubeobject::Kind;
 use serde_json::{Value, json};
 
-use super::document::text;
 use super::pod_object;
 use super::pods::{self, Pod};
-use super::snapshot::{Snapshot, Stored};
 use crate::compile::selector;
+use crate::document::text;
+use crate::snapshot::{Snapshot, Stored};
 
 /// The numbers of a budget's pods.
 struct Counts {

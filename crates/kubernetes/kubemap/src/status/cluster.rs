@@ -6,9 +6,9 @@ use api::project;
 use kubeobject::{Kind, discovery};
 use serde_json::{Value, json};
 
-use super::document::{CLASS, Identity, Item, condition, explained, fingerprint, set, time, without_nulls};
 use super::native::amounts;
-use super::snapshot::Snapshot;
+use crate::document::{CLASS, Identity, Item, condition, explained, fingerprint, set, time, without_nulls};
+use crate::snapshot::Snapshot;
 
 pub(super) fn namespaces(snapshot: Snapshot<'_>) -> Vec<Item<'_>> {
     let stored = snapshot.state.projects.all().map(|one| (one.name.as_str(), one.deleting));

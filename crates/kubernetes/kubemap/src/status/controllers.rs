@@ -8,11 +8,11 @@ use api::resource::manifest::ManifestWaitCause;
 use kubeobject::Kind;
 use serde_json::{Value, json};
 
-use super::document::{condition, explained, positive, set, text, time};
 use super::pod_status::wait_reason;
 use super::pods::{self, Pod};
-use super::snapshot::{Snapshot, Stored};
 use super::workload::Workload;
+use crate::document::{condition, explained, positive, set, text, time};
+use crate::snapshot::{Snapshot, Stored};
 
 const DEADLINE_EXCEEDED: &str = "ProgressDeadlineExceeded";
 

@@ -8,8 +8,8 @@ use api::resource::{self, Manifest, Record};
 use kubeobject::{Kind, custom};
 use serde_json::Value;
 
-use super::document::{Item, fingerprint, set, time};
-use super::snapshot::Snapshot;
+use crate::document::{Item, fingerprint, set, time};
+use crate::snapshot::Snapshot;
 
 /// The objects of one custom kind in one namespace.
 pub struct CustomObjects<'a> {

@@ -6,8 +6,8 @@ use api::spec::service_account::{API_PORT, API_SERVICE, AUTHORITY_CONFIG, AUTHOR
 use kubeobject::Kind;
 use serde_json::json;
 
-use super::document::{Item, set};
-use super::snapshot::Snapshot;
+use crate::document::{Item, set};
+use crate::snapshot::Snapshot;
 
 /// Returns the name of the object of this kind that Roost provides in a project.
 pub fn provided_name(project: ProjectId, kind: Kind) -> Option<&'static str> {

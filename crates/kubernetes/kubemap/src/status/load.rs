@@ -5,9 +5,9 @@ use api::{Bytes, Cpu, Name};
 use kubeobject::{Kind, quantity};
 use serde_json::{Value, json};
 
-use super::document::{entries, set, text, time, without_nulls};
-use super::snapshot::Snapshot;
+use crate::document::{entries, set, text, time, without_nulls};
 use crate::names;
+use crate::snapshot::Snapshot;
 
 /// Completes a rendered autoscaler. `measure` returns the status of the rule for the job with a stored name.
 pub fn with_load(snapshot: Snapshot<'_>, mut document: Value, measure: impl Fn(&Name) -> Option<AutoscalerStatus>) -> Value {

@@ -6,10 +6,8 @@ mod budgets;
 mod cluster;
 mod controllers;
 mod custom;
-pub(crate) mod document;
 pub mod in_cluster;
 mod load;
-mod marks;
 mod native;
 mod network;
 mod pod_object;
@@ -18,7 +16,6 @@ mod pods;
 mod quota;
 mod revisions;
 mod roles;
-pub(crate) mod snapshot;
 mod storage;
 mod stored;
 mod terminating;
@@ -30,19 +27,19 @@ use api::collections::Order as _;
 use kubeobject::Kind;
 use serde_json::Value;
 
+pub use crate::document::{Item, time};
+pub use crate::snapshot::Snapshot;
+pub use crate::snapshot::marks::{FormerIdentity, count_pod_deletion};
 pub use budgets::eviction_obstacle;
 pub use custom::CustomObjects;
-pub use document::{Item, time};
 pub use load::with_load;
-pub use marks::{FormerIdentity, count_pod_deletion};
 pub use pods::{PodRef, find_pod, pod_name};
 pub use roles::INACTIVE;
-pub use snapshot::Snapshot;
 pub use storage::{claim_to_store, volume_to_store};
 pub use stored::current;
 pub use terminating::Terminating;
 
-use snapshot::Stored;
+use crate::snapshot::Stored;
 use workload::Workload;
 
 /// Returns the objects of a kind, ordered by name. A kind without namespaces ignores the snapshot's project. A stored object

@@ -7,8 +7,8 @@ use api::{Bytes, Cpu};
 use kubeobject::{Kind, quantity};
 use serde_json::{Value, json};
 
-use super::document::{Item, fingerprint, set, without_nulls};
 use super::workload::Workload;
+use crate::document::{Item, fingerprint, set, without_nulls};
 
 /// The label by which a Job selects its pods.
 pub(super) const JOB_NAME_LABEL: &str = "batch.kubernetes.io/job-name";

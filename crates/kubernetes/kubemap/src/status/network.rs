@@ -13,9 +13,9 @@ use kubeobject::Kind;
 use plan::network::vservices;
 use serde_json::{Value, json};
 
-use super::document::{Item, condition, explained, fingerprint, set, without_nulls};
-use super::snapshot::{Snapshot, Stored};
 use super::workload::Workload;
+use crate::document::{Item, condition, explained, fingerprint, set, without_nulls};
+use crate::snapshot::{Snapshot, Stored};
 
 /// The most servers that the status of a LoadBalancer lists. Every server forwards its ports.
 const MAX_ADDRESSES: usize = 16;

@@ -8,12 +8,12 @@ use api::{InstanceId, Timestamp, collections::Order as _};
 use kubeobject::Kind;
 use serde_json::Value;
 
-use super::document::{Identity, Item, entries, fingerprint, set, text, time, without_nulls};
 use super::native::{self, JOB_NAME_LABEL};
 use super::pod_status::Observed;
 use super::pods::Pod;
 use super::revisions::REVISION_LABEL;
 use super::storage;
+use crate::document::{Identity, Item, entries, fingerprint, set, text, time, without_nulls};
 use crate::{ephemeral, names::HASH_LABEL};
 
 /// Returns the pods that clients see. One that runs beside another appears as an ephemeral container of that one.

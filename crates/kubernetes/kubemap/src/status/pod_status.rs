@@ -12,8 +12,8 @@ use api::{InstanceId, Name, Timestamp};
 use kubeobject::Kind;
 use serde_json::{Value, json};
 
-use super::document::{condition, entries, explained, text, time, without_nulls};
 use super::pods::Pod;
+use crate::document::{condition, entries, explained, text, time, without_nulls};
 
 /// The exit code that Kubernetes shows for a container that did not start.
 const START_ERROR: i32 = 128;

@@ -14,9 +14,9 @@ use api::{
 };
 use kubeobject::Kind;
 
-use super::marks::pod_deletions;
-use super::snapshot::Snapshot;
 use super::workload::Workload;
+use crate::snapshot::Snapshot;
+use crate::snapshot::marks::pod_deletions;
 
 /// The most pods that a waiting manifest shows. No quota has limited its number of replicas yet.
 const MAX_WAITING_PODS: usize = 100;

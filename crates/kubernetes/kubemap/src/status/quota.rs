@@ -5,8 +5,8 @@ use api::{Bytes, Cpu};
 use kubeobject::{Kind, quantity};
 use serde_json::{Value, json};
 
-use super::document::Item;
-use super::snapshot::Snapshot;
+use crate::document::Item;
+use crate::snapshot::Snapshot;
 
 /// Returns the namespace's ResourceQuota or LimitRange, unless the project has no such settings.
 pub(super) fn item(snapshot: Snapshot<'_>, kind: Kind) -> Option<Item<'_>> {

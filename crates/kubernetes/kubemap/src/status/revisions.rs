@@ -6,11 +6,11 @@ use kubeobject::Kind;
 use serde_json::{Value, json};
 
 use super::controllers::Counts;
-use super::document::{Identity, Item, fingerprint, set, without_nulls};
-use super::snapshot::Snapshot;
 use super::workload::Workload;
 use super::{native, pods};
+use crate::document::{Identity, Item, fingerprint, set, without_nulls};
 use crate::names::HASH_LABEL;
+use crate::snapshot::Snapshot;
 
 /// The label that names the revision of a StatefulSet's or DaemonSet's pod.
 pub(super) const REVISION_LABEL: &str = "controller-revision-hash";

@@ -3,9 +3,9 @@
 use kubeobject::{Kind, rbac};
 use serde_json::Value;
 
-use super::document::{Item, fingerprint, set, text};
-use super::snapshot::Snapshot;
 use super::stored;
+use crate::document::{Item, fingerprint, set, text};
+use crate::snapshot::Snapshot;
 
 /// The annotation that is shown on a role or a binding whose writer's rights have not been checked.
 pub const INACTIVE: &str = "roost/inactive";

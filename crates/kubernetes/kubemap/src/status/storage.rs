@@ -7,12 +7,12 @@ use api::{Bytes, Timestamp};
 use kubeobject::Kind;
 use serde_json::{Value, json};
 
-use super::document::{CLASS, Identity, Item, set, text, time, without_nulls};
-use super::marks::FormerIdentity;
 use super::pods;
-use super::snapshot::{Snapshot, Stored};
 use super::workload::Workload;
 use crate::claims::{self, Backing, Claim, ClaimTemplate, PersistentVolume, Phase, TemplateSlot};
+use crate::document::{CLASS, Identity, Item, set, text, time, without_nulls};
+use crate::snapshot::marks::FormerIdentity;
+use crate::snapshot::{Snapshot, Stored};
 
 fn bound(spec: &Value, capacity: &Value) -> Value {
     json!({"phase": "Bound", "accessModes": spec["accessModes"], "capacity": capacity})

@@ -3,10 +3,10 @@
 use api::resource::Record;
 use serde_json::Value;
 
-use super::document::{Item, fingerprint, set, without_nulls};
-use super::snapshot::{Snapshot, Stored};
 use super::storage;
 use super::workload::Workload;
+use crate::document::{Item, fingerprint, set, without_nulls};
+use crate::snapshot::{Snapshot, Stored};
 
 /// Returns a manifest's document as a write sees it: with its UID, its creation time and its job's number of replicas, and
 /// without a status. It is null for a record of another kind.

@@ -4,7 +4,7 @@ use api::plan::Wanted;
 use api::{ClusterState, InstanceId, Name, Span, Timestamp};
 use serde_json::Value;
 
-use super::document::{set, text, time};
+use crate::document::{set, text, time};
 
 /// The instance of a pod that can no longer be derived, but has not stopped yet.
 pub struct Terminating {

@@ -13,9 +13,9 @@ use api::{
 use kubeobject::Kind;
 use serde_json::Value;
 
-use super::document::Identity;
-use super::snapshot::{Snapshot, Stored};
+use crate::document::Identity;
 use crate::names;
+use crate::snapshot::{Snapshot, Stored};
 
 /// Something that has pods.
 #[derive(Clone)]

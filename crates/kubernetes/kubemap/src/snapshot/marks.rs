@@ -11,7 +11,7 @@ const POD_DELETIONS: &str = "roost/pod-deletions";
 /// On the manifest of a claim or a PersistentVolume: a [`FormerIdentity`].
 const RETAINED_CLAIM: &str = "roost/retained-claim";
 
-pub(super) fn pod_deletions(metadata: &ObjectMeta) -> BTreeMap<u32, u64> {
+pub(crate) fn pod_deletions(metadata: &ObjectMeta) -> BTreeMap<u32, u64> {
     metadata.annotations.get(POD_DELETIONS).and_then(|text| api::json::from_str(text).ok()).unwrap_or_default()
 }
 

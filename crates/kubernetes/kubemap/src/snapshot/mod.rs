@@ -1,5 +1,7 @@
 //! One project's view of the cluster state, and its stored manifests.
 
+pub(crate) mod marks;
+
 use api::object::{ObjectKind, ObjectMeta, ObjectRef, Uid};
 use api::project::ProjectId;
 use api::resource::{self, Manifest, Record, Spec, Vservice};
@@ -7,9 +9,9 @@ use api::{ClusterState, Name, Timestamp, reader::Reader};
 use kubeobject::Kind;
 use serde_json::Value;
 
-use super::document::{Identity, fingerprint};
-use super::marks::FormerIdentity;
+use crate::document::{Identity, fingerprint};
 use crate::names;
+use marks::FormerIdentity;
 
 /// The cluster state as one namespace sees it at one time.
 #[derive(Clone, Copy)]
