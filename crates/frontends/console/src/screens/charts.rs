@@ -1,6 +1,6 @@
 //! The charts of an object's history, with a choice of period.
 
-use super::data::parts::{notice, utc};
+use super::parts::{notice, utc};
 use crate::context::{Context, append};
 use api::{
     Result, Span, Timestamp,

@@ -5,9 +5,11 @@ mod alerts;
 mod charts;
 mod data;
 mod deployments;
+mod parts;
 mod status;
 pub mod streams;
 mod variables;
+mod workload_parts;
 mod workloads;
 
 use crate::{

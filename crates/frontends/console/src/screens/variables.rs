@@ -1,6 +1,6 @@
 //! Shows a workload's environment variables, and reads the form that edits them.
 
-use super::data::parts::link_button;
+use super::parts::link_button;
 use crate::{
     action::Change,
     context::{Context, Parameters, segment},

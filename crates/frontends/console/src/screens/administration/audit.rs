@@ -6,9 +6,7 @@ use web::{Block, Field, Input, Page, Table, Text, Tone};
 
 use super::ROWS;
 use crate::context::{Context, segment};
-use crate::screens::data::parts::{
-    choice, detail_page, facts, forwarded, joined, line, link_button, note, notice, table_or, time,
-};
+use crate::screens::parts::{choice, detail_page, facts, forwarded, joined, line, link_button, note, notice, table_or, time};
 
 /// Both pages read the store, so they get no updates.
 pub async fn show(cx: &Context) -> Result<Page> {

@@ -7,7 +7,7 @@ use web::{Link, Page, Table, Text, Tone};
 
 use super::{ROWS, links};
 use crate::context::{Context, search_field};
-use crate::screens::data::parts::{choice, forwarded, line, note, table_or, utc};
+use crate::screens::parts::{choice, forwarded, line, note, table_or, utc};
 
 pub async fn list(cx: &Context) -> Result<Page> {
     let mut path = format!("{}?tail={}&{}", api::path::EVENTS, ROWS + 1, forwarded(cx, &["q", "kind", "name"]));

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::screens::status;
+use crate::screens::{
+    parts::{detail_page, facts, forwarded, joined, line, link_button, named_link, note, notice, server_link, table_or, time},
+    status,
+};
 use api::Result;
 use api::object::{ObjectKind, ObjectList, ObjectMeta, PATH};
 use api::resource::{Kind, RecordView};
@@ -11,9 +14,6 @@ use web::{Block, Field, Input, Link, Notice, Page, Table, Text, Tile, Tone};
 
 use super::{ROWS, links};
 use crate::context::{Context, search_field, segment};
-use crate::screens::data::parts::{
-    detail_page, facts, forwarded, joined, line, link_button, named_link, note, notice, server_link, table_or, time,
-};
 
 macro_rules! describe {
     ($($word:ident: $noun:ident, $many:literal, $about:literal;)*) => {

@@ -8,7 +8,7 @@ use web::{Block, Meter, Notice, Page, Step, Table, Text, Tone};
 use super::{links, objects::capitalised};
 use crate::action::{Action, Change};
 use crate::context::{Context, search_field, segment};
-use crate::screens::data::parts::{
+use crate::screens::parts::{
     choice, detail_page, facts, failure, forwarded, line, link_button, note, notice, prompt, ready, table_or, time,
 };
 

@@ -3,9 +3,8 @@
 use crate::{
     action::{Action, Change, Prompt},
     context::{Context, search_field, segment},
-    screens::{
-        data::parts::{buttons, detail_page, facts, joined, line, link_button, prompt, ready, time},
-        workloads::forms::{add_flags, optional, or_empty},
+    screens::parts::{
+        add_flags, buttons, detail_page, facts, joined, line, link_button, optional, or_empty, prompt, ready, time,
     },
 };
 use api::{

@@ -3,7 +3,7 @@
 use crate::{
     action::{Action, Change, Prompt},
     context::{Context, search_field, segment},
-    screens::data::parts::{line, note, option, prompt, ready, table_or, time},
+    screens::parts::{line, note, option, prompt, ready, table_or, time},
 };
 use api::{Error, Result, Span, cluster::access::Role, path::TOKENS, view::Token};
 use serde_json::{Value, json};

@@ -6,7 +6,7 @@ use web::{Field, Input, Notice, Page, Table, Text};
 
 use crate::action::{Action, Change, Prompt};
 use crate::context::{Context, search_field, segment};
-use crate::screens::data::parts::{buttons, joined, line, note, prompt, ready, table_or};
+use crate::screens::parts::{buttons, joined, line, note, prompt, ready, table_or};
 
 pub static ADD: Action = Action {
     id: "user-add",

@@ -4,8 +4,8 @@ use crate::{
     action::{Action, Change, Prompt},
     context::Context,
     screens::{
-        data::parts::{buttons, line, note, notice, option, prompt, ready, table_or},
         deployments::parts::{add_words, given, named},
+        parts::{buttons, line, note, notice, option, prompt, ready, table_or},
     },
 };
 use api::{

@@ -6,9 +6,9 @@ mod thresholds;
 
 use super::{
     administration::links,
-    data::parts::{buttons, link_button, note, table_or, time, utc},
     deployments::parts::tabs,
-    workloads::parts,
+    parts::{buttons, link_button, note, table_or, time, utc},
+    workload_parts,
 };
 use crate::{
     action::{Action, Screen},
@@ -53,11 +53,14 @@ const fn state(alert: &Alert) -> (Tone, &'static str) {
 /// Explains an alert, with links to its object and to the form that silences it.
 pub fn notice(cx: &Context, alert: &Alert) -> Notice {
     let (own, name) = (cx.in_project(&alert.project), local_name(&alert.object.name));
-    let mut notice =
-        parts::notice(state(alert).0, &alert.summary, &[std::slice::from_ref(&alert.cause), &alert.consequences].concat());
+    let mut notice = workload_parts::notice(
+        state(alert).0,
+        &alert.summary,
+        &[std::slice::from_ref(&alert.cause), &alert.consequences].concat(),
+    );
     let silence = alert.silenced_until.map(|until| format!(", and is silenced until {}", utc(until))).unwrap_or_default();
     notice.lines.push(format!("The alert fired at {}{silence}. Next: {}", utc(alert.fired), alert.next_command));
-    notice.code = Vec::from_iter(alert.last_lines.iter().map(|line| parts::log_line(line))).join("\n");
+    notice.code = Vec::from_iter(alert.last_lines.iter().map(|line| workload_parts::log_line(line))).join("\n");
     notice.buttons.extend(links::href(&own, alert.object.kind, name).map(|href| link_button("Details", href)));
     let subject = [("object", name), ("condition", alert.condition.as_str())];
     notice.buttons.extend(silences::ADD.button(&own, &subject).filter(|_| alert.silenced_until.is_none()));

@@ -3,7 +3,7 @@
 use crate::{
     action::{Action, Change, Prompt},
     context::{Context, segment},
-    screens::data::parts::{buttons, choice, line, note, option, prompt, ready, table_or, time},
+    screens::parts::{buttons, choice, line, note, option, prompt, ready, table_or, time},
 };
 use api::{
     Result, Span,

@@ -3,10 +3,7 @@
 use crate::{
     action::{Action, Change, Prompt},
     context::Context,
-    screens::{
-        data::parts::{buttons, line, option, prompt},
-        workloads::forms::optional,
-    },
+    screens::parts::{buttons, line, option, optional, prompt},
 };
 use api::{
     Error, Result, Span,

@@ -7,9 +7,9 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::json;
 use web::{Field, Input};
 
-use super::parts::{line, option, prompt, ready};
 use crate::action::{Action, Change, Prompt};
 use crate::context::{Context, segment};
+use crate::screens::parts::{line, option, prompt, ready};
 
 pub const PURPOSE: &str = "A backup saves data to an encrypted repository on a schedule, and proves it with a test restore.";
 

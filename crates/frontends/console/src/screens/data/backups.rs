@@ -5,8 +5,8 @@ use api::{Error, Result, Timestamp};
 use web::{Block, Notice, Page, Table, Text, Tone};
 
 use super::backup_actions::{ADD, DELETE, PROVE, PURPOSE, REPLACE, RESTORE, RUN, path};
-use super::parts::{buttons, detail_page, facts, failure, link_button, named_link, note, notice, table_or, tabs, time};
 use crate::context::{Context, search_field};
+use crate::screens::parts::{buttons, detail_page, facts, failure, link_button, named_link, note, notice, table_or, tabs, time};
 
 fn state(view: &BackupView) -> (Tone, &'static str) {
     let status = &view.status;

@@ -7,12 +7,13 @@ use serde_json::{Value, json};
 use web::{Block, Field, Input, Notice, Page, Step, Table, Text, Tone};
 
 use super::backup_actions;
-use super::parts::{
-    buttons, detail_page, facts, joined, line, named_link, note, notice, prompt, ready, server_link, table_or, tabs,
-};
 use crate::action::{Action, Change, Prompt};
 use crate::context::{Context, search_field, segment};
-use crate::screens::{deployments::ADD_DATABASE, status};
+use crate::screens::{
+    deployments::ADD_DATABASE,
+    parts::{buttons, detail_page, facts, joined, line, named_link, note, notice, prompt, ready, server_link, table_or, tabs},
+    status,
+};
 
 pub static GRANT: Action = Action {
     id: "database-grant",

@@ -1,10 +1,10 @@
 //! Secrets and configs: the files that containers get, with their versions.
 
-use super::parts::{buttons, detail_page, facts, joined, line, named_link, note, prompt, ready, table_or, time};
 use crate::{
     action::{Action, Change, Prompt},
     context::{Context, search_field, segment},
     difference,
+    screens::parts::{buttons, detail_page, facts, joined, line, named_link, note, prompt, ready, table_or, time},
 };
 use api::{
     Error, Result,

@@ -4,7 +4,6 @@ mod backup_actions;
 mod backups;
 mod databases;
 mod files;
-pub mod parts;
 mod volumes;
 
 use crate::action::{Action, Screen};

@@ -9,10 +9,12 @@ use serde_json::{Value, json};
 use web::{Block, Notice, Page, Table, Text, Tone};
 
 use super::backup_actions;
-use super::parts::{buttons, detail_page, facts, joined, line, note, notice, option, prompt, ready, server_link, table_or, time};
 use crate::action::{Action, Change, Prompt};
 use crate::context::{Context, search_field, segment};
-use crate::screens::charts;
+use crate::screens::{
+    charts,
+    parts::{buttons, detail_page, facts, joined, line, note, notice, option, prompt, ready, server_link, table_or, time},
+};
 
 const PURPOSE: &str = "A volume keeps data when its containers are replaced.";
 

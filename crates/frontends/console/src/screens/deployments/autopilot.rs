@@ -9,9 +9,9 @@ use crate::{
     context::{Context, search_field, segment},
     screens::{
         charts,
-        data::parts::{buttons, link_button, note},
+        parts::{buttons, link_button, note},
         status, streams, variables,
-        workloads::{self, parts},
+        workload_parts::{self, active_template, healthy},
     },
 };
 use api::{
@@ -55,7 +55,7 @@ pub async fn list(cx: &Context) -> Result<Page> {
             Text::Status(tone, state),
             joined(names(view, ObjectKind::Site).into_iter().map(str::to_owned).collect()),
             source(view),
-            Text::optional(view.stack.history.last().map(|last| parts::ago(cx, last.applied))),
+            Text::optional(view.stack.history.last().map(|last| workload_parts::ago(cx, last.applied))),
         ]
     };
     let table = Table::new(
@@ -82,17 +82,14 @@ pub async fn show(cx: &Context, view: &StackView) -> Result<Page> {
     let mut top = Vec::from_iter(git.map(Block::Notice));
     top.extend(stacks::notices(cx, view).await?);
     if let Some(job) = jobs.iter().find(|job| job.diagnosed().problem.is_some() && view.operation.is_none()) {
-        top.extend(parts::why(cx, status::job(job.diagnosed()).0, job.spec.name.as_str()).await);
+        top.extend(workload_parts::why(cx, status::job(job.diagnosed()).0, job.spec.name.as_str()).await);
     }
     top.push(facts(view, sites::urls(cx, &hosts).await?));
     page.add("", top);
     if let Some((own, main)) = view.application.as_ref().zip(jobs.first()) {
         page.add("Processes", vec![process_table(cx, &jobs)]);
         let edit = VARIABLES.button(cx, &[("name", name)]).filter(|_| own.is_configurable);
-        page.add(
-            "Variables",
-            variables::table(cx, workloads::active_template(main), own.is_configurable.then_some(&own.variables), edit),
-        );
+        page.add("Variables", variables::table(cx, active_template(main), own.is_configurable.then_some(&own.variables), edit));
         let charted =
             Vec::from_iter([(ObjectKind::Stack, name)].into_iter().chain(hosts.first().map(|host| (ObjectKind::Site, *host))));
         page.add("Usage", charts::history(cx, &charted).await);
@@ -134,14 +131,18 @@ async fn processes(cx: &Context, view: &StackView) -> Vec<JobView> {
 fn process_table(cx: &Context, jobs: &[JobView]) -> Block {
     let row = |job: &JobView| {
         let (name, (tone, state)) = (job.spec.name.as_str(), status::job(job.diagnosed()));
-        let terminal = job.instances.iter().filter(|one| !one.recovering).find_map(|one| parts::terminal_button(cx, one));
-        let command = workloads::active_template(job).containers.first().and_then(|main| main.command.as_ref());
+        let terminal =
+            job.instances.iter().filter(|one| !one.recovering).find_map(|one| workload_parts::terminal_button(cx, one));
+        let command = active_template(job).containers.first().and_then(|main| main.command.as_ref());
         vec![
             link(cx, "/job", name),
             Text::status(tone, state),
-            if job.spec.is_task() { joined(Vec::new()) } else { workloads::healthy(job) },
-            command.map_or_else(|| Text::Muted("the image's".to_owned()), |words| Text::Code(parts::shorten(&words.join(" ")))),
-            Text::Buttons(terminal.into_iter().chain(parts::logs_button(cx, name)).collect()),
+            if job.spec.is_task() { joined(Vec::new()) } else { healthy(job) },
+            command.map_or_else(
+                || Text::Muted("the image's".to_owned()),
+                |words| Text::Code(workload_parts::shorten(&words.join(" "))),
+            ),
+            Text::Buttons(terminal.into_iter().chain(workload_parts::logs_button(cx, name)).collect()),
         ]
     };
     Block::Table(Table::new(&["Name", "State", "Healthy", "Command", "Actions"], jobs.iter().map(row).collect()))
@@ -167,8 +168,8 @@ async fn git_progress(cx: &Context, view: &StackView) -> Result<Option<Notice>> 
         let waiting = note("Waiting for the first deployment", "Roost fetches the repository, and builds its newest commit.");
         return Ok(view.stack.history.is_empty().then_some(Notice { tone: Tone::Busy, ..waiting }));
     };
-    let title = format!("Deploying from git failed {}", parts::ago(cx, event.at));
+    let title = format!("Deploying from git failed {}", workload_parts::ago(cx, event.at));
     let (cause, output) = event.message.split_once('\n').unwrap_or((&event.message, ""));
-    let code = Vec::from_iter(output.lines().map(parts::log_line)).join("\n");
+    let code = Vec::from_iter(output.lines().map(workload_parts::log_line)).join("\n");
     Ok(Some(Notice { tone: Tone::Bad, code, ..note(&title, cause) }))
 }

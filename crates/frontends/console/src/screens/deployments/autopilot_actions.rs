@@ -10,12 +10,9 @@ use crate::{
     context::{Context, segment},
     difference,
     screens::{
-        data::parts::{line, option},
+        parts::{add_flags, line, option, optional},
         variables::{self, Edit},
-        workloads::{
-            active_template,
-            forms::{add_flags, optional},
-        },
+        workload_parts::active_template,
     },
 };
 use api::{

@@ -2,7 +2,7 @@
 
 use super::parts::{self, empty, link, ports};
 use crate::context::{Context, search_field};
-use crate::screens::data::parts::server_link;
+use crate::screens::parts::server_link;
 use api::{
     Result,
     resource::{RecordView, Spec},

@@ -8,7 +8,7 @@ use super::{
 use crate::{
     action::{Action, Change, Prompt},
     context::Context,
-    screens::data::parts::{link_button, note},
+    screens::parts::{link_button, note},
 };
 use api::{
     Error, Name, Result, Span,

@@ -2,7 +2,7 @@
 
 use super::{PING_INTERVAL, Subject, optional, signed_out};
 use crate::context::Context;
-use crate::screens::{data::parts::utc, workloads::parts::shorten};
+use crate::screens::{parts::utc, workload_parts::shorten};
 use api::{
     Error, InstanceId, Name, Result, Span, Timestamp, path,
     stream::{

@@ -1,8 +1,9 @@
 //! The autoscaling rules with the load of their jobs, and their actions.
 
-use super::{forms, parts};
+use super::forms;
 use crate::action::{Action, Change, Prompt};
 use crate::context::{Context, search_field};
+use crate::screens::{parts, workload_parts};
 use api::{
     Error, Kind, Result,
     resource::{
@@ -50,7 +51,7 @@ pub async fn list(cx: &Context) -> Result<Page> {
             .map(|load| Text::Plain(format!("{} {}{}", load.metric.as_str(), load.current, load.metric.unit())));
         let edit = SET.button(cx, &[("name", name)]).map(|button| Button { text: "Edit".to_owned(), ..button });
         Some(vec![
-            parts::link(cx, "/job", name),
+            workload_parts::link(cx, "/job", name),
             Text::Several(vec![Text::status(tone, status.state.as_str()), Text::Muted(status.message.clone())]),
             Text::Plain(format!("{} of {}", status.ready, status.count)),
             Text::Plain(format!("{} to {}", rule.min, rule.max)),
@@ -62,7 +63,10 @@ pub async fn list(cx: &Context) -> Result<Page> {
     let table = cx.paged(Table::new(&["Job", "State", "Ready", "Range", "Load", "Target", "Actions"], rows.collect()));
     let mut page =
         Page { buttons: Vec::from_iter(SET.button(cx, &[])), filters: vec![search_field(cx)], ..Page::new("Autoscaling") };
-    page.add("", parts::table_or(cx, table, "A rule lets a job's number of instances follow its load.", SET.button(cx, &[])));
+    page.add(
+        "",
+        workload_parts::table_or(cx, table, "A rule lets a job's number of instances follow its load.", SET.button(cx, &[])),
+    );
     Ok(page)
 }
 
@@ -87,9 +91,9 @@ async fn ask(cx: &Context) -> Result<Prompt> {
     let (rule, generation) = current(cx).await?;
     let number = |key: &str, label: &str, value: Option<u32>| Field {
         is_current: generation > 0,
-        ..Field::new(key, label, Input::Number).value(forms::or_empty(value))
+        ..Field::new(key, label, Input::Number).value(parts::or_empty(value))
     };
-    let idle = forms::or_empty(rule.zero_after.map(|span| format!("{}s", span.0 / 1000)));
+    let idle = parts::or_empty(rule.zero_after.map(|span| format!("{}s", span.0 / 1000)));
     let fields = vec![
         Field::new("name", "Job", Input::Line).value(cx.value("name")).required(),
         number("min", "Fewest instances", Some(rule.min)).required(),
@@ -115,19 +119,19 @@ async fn ask(cx: &Context) -> Result<Prompt> {
 async fn set(cx: &Context) -> Result<Change> {
     let (old, generation) = current(cx).await?;
     let rule = Autoscaler {
-        min: forms::optional(cx, "min", "1")?.unwrap_or(old.min),
-        max: forms::optional(cx, "max", "5")?.ok_or_else(|| Error::usage("the maximum number of instances is missing"))?,
-        cpu: forms::optional(cx, "cpu", "70")?,
-        memory: forms::optional(cx, "memory", "70")?,
-        connections: forms::optional(cx, "connections", "100")?,
-        requests: forms::optional(cx, "requests", "100")?,
-        zero_after: forms::optional(cx, "zero-after", "15m")?,
+        min: parts::optional(cx, "min", "1")?.unwrap_or(old.min),
+        max: parts::optional(cx, "max", "5")?.ok_or_else(|| Error::usage("the maximum number of instances is missing"))?,
+        cpu: parts::optional(cx, "cpu", "70")?,
+        memory: parts::optional(cx, "memory", "70")?,
+        connections: parts::optional(cx, "connections", "100")?,
+        requests: parts::optional(cx, "requests", "100")?,
+        zero_after: parts::optional(cx, "zero-after", "15m")?,
         ..old
     };
     let path = format!("{}?generation={generation}", forms::subject_path(cx, "autoscaler")?);
     let (verb, absent) = if generation == 0 { ("add", None) } else { ("set", Some("none")) };
     let mut change = Change::new("PUT", path, &["autoscale", verb, cx.value("name")]);
-    forms::add_flags(cx, &mut change, &["min", "max"], None);
-    forms::add_flags(cx, &mut change, &["cpu", "memory", "connections", "requests", "zero-after"], absent);
+    parts::add_flags(cx, &mut change, &["min", "max"], None);
+    parts::add_flags(cx, &mut change, &["cpu", "memory", "connections", "requests", "zero-after"], absent);
     Ok(Change { body: json!(rule), ..change })
 }

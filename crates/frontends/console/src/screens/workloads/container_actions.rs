@@ -3,6 +3,7 @@
 use super::forms::{self, verb};
 use crate::action::{Action, Change, Prompt};
 use crate::context::{Context, segment};
+use crate::screens::parts;
 use api::{Bytes, Cpu, Result, view::ContainerView};
 use serde_json::json;
 use web::{Field, Input};
@@ -49,9 +50,9 @@ pub static DELETE: Action = Action {
 async fn limits(cx: &Context) -> Result<[(&'static str, &'static str, String); 3]> {
     let ContainerView { limits, .. } = cx.get(&forms::subject_path(cx, "container")?).await?;
     Ok([
-        ("memory", "Memory", forms::or_empty(limits.memory)),
-        ("cpu", "CPU cores", forms::or_empty(limits.cpu)),
-        ("pids", "Processes", forms::or_empty(limits.pids)),
+        ("memory", "Memory", parts::or_empty(limits.memory)),
+        ("cpu", "CPU cores", parts::or_empty(limits.cpu)),
+        ("pids", "Processes", parts::or_empty(limits.pids)),
     ])
 }
 
@@ -78,13 +79,13 @@ async fn set_limits(cx: &Context) -> Result<Change> {
     }
     let without: Vec<_> = edited.iter().filter(|key| cx.value(key).trim().is_empty()).collect();
     let body = json!({
-        "memory": forms::optional::<Bytes>(cx, "memory", "512M")?.filter(|_| edited.contains(&"memory")),
-        "cpu": forms::optional::<Cpu>(cx, "cpu", "0.5")?.filter(|_| edited.contains(&"cpu")),
-        "pids": forms::optional::<u32>(cx, "pids", "100")?.filter(|_| edited.contains(&"pids")),
+        "memory": parts::optional::<Bytes>(cx, "memory", "512M")?.filter(|_| edited.contains(&"memory")),
+        "cpu": parts::optional::<Cpu>(cx, "cpu", "0.5")?.filter(|_| edited.contains(&"cpu")),
+        "pids": parts::optional::<u32>(cx, "pids", "100")?.filter(|_| edited.contains(&"pids")),
         "without": without,
     });
     let mut change = Change::new("POST", format!("{}/limits", forms::subject_path(cx, "container")?), &["set", cx.value("name")]);
-    forms::add_flags(cx, &mut change, &edited, Some("none"));
+    parts::add_flags(cx, &mut change, &edited, Some("none"));
     Ok(Change { body, ..change })
 }
 

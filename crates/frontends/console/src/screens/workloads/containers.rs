@@ -1,8 +1,8 @@
 //! The list of containers, and the page of a container or of a job's instance.
 
-use super::{container_actions as actions, forms, job_actions, parts, usage};
+use super::{container_actions as actions, forms, job_actions, usage};
 use crate::context::{Context, search_field};
-use crate::screens::{charts, status, variables};
+use crate::screens::{charts, status, variables, workload_parts};
 use api::{
     Result,
     image::ImageRecord,
@@ -22,12 +22,15 @@ pub async fn list(cx: &Context) -> Result<Page> {
         let mut states = vec![(String::new(), "all".to_owned())];
         states.extend(InstanceState::ALL.map(|state| (state.to_string(), state.to_string())));
         page.filters.push(Field::new("state", "State", Input::Choice(states)).value(cx.value("state")));
-        parts::instances(cx, "/v1/containers").await?
+        workload_parts::instances(cx, "/v1/containers").await?
     } else {
         page.filters.push(Field::new("usage", "", Input::Hidden).value(by));
         usage::table(cx, by).await?
     };
-    page.add("", parts::table_or(cx, table, "Create a job to run containers from an image.", job_actions::ADD.button(cx, &[])));
+    page.add(
+        "",
+        workload_parts::table_or(cx, table, "Create a job to run containers from an image.", job_actions::ADD.button(cx, &[])),
+    );
     Ok(page)
 }
 
@@ -40,11 +43,11 @@ pub async fn show(cx: &Context) -> Result<Page> {
         Some(job) => vec![Link::new("Jobs", cx.href("/jobs", &[])), Link::new(job, cx.href("/job", &[("name", job.as_str())]))],
         None => vec![Link::new("Containers", cx.href("/containers", &[]))],
     };
-    page.add("Problems", Vec::from_iter(parts::why(cx, tone, &view.name).await));
+    page.add("Problems", Vec::from_iter(workload_parts::why(cx, tone, &view.name).await));
     let mut facts = vec![
-        ("Server", parts::optional_link(cx, "/server", view.server.as_ref())),
+        ("Server", workload_parts::optional_link(cx, "/server", view.server.as_ref())),
         ("Address", Text::optional(view.address)),
-        ("Started", Text::optional(view.started.map(|at| parts::ago(cx, at)))),
+        ("Started", Text::optional(view.started.map(|at| workload_parts::ago(cx, at)))),
         (
             "Health",
             Text::optional(
@@ -55,8 +58,8 @@ pub async fn show(cx: &Context) -> Result<Page> {
         ("Exit code", Text::optional(view.exit_code)),
     ];
     facts.extend(view.job.is_some().then(|| ("Revision", Text::plain(view.revision))));
-    facts.extend(parts::template_facts(&template));
-    page.add("Details", vec![Block::Facts(parts::labelled(facts))]);
+    facts.extend(workload_parts::template_facts(&template));
+    page.add("Details", vec![Block::Facts(workload_parts::labelled(facts))]);
     page.add("Variables", variables::table(cx, &template, None, None));
     page.add("Usage", usage::charts(cx, &view).await);
     if view.job.is_none() {
@@ -69,8 +72,8 @@ pub async fn show(cx: &Context) -> Result<Page> {
 }
 
 fn buttons(cx: &Context, view: &ContainerView) -> Vec<Button> {
-    let mut all = Vec::from_iter(parts::logs_button(cx, &view.name));
-    all.extend(parts::terminal_button(cx, view));
+    let mut all = Vec::from_iter(workload_parts::logs_button(cx, &view.name));
+    all.extend(workload_parts::terminal_button(cx, view));
     let mut offered = match view.state {
         // An instance is changed through its job.
         _ if view.job.is_some() => return all,
@@ -79,7 +82,7 @@ fn buttons(cx: &Context, view: &ContainerView) -> Vec<Button> {
         _ => vec![&actions::RESTART, &actions::STOP, &actions::FREEZE],
     };
     offered.extend([&actions::LIMITS, &actions::DELETE]);
-    all.extend(parts::buttons(cx, &view.name, &offered));
+    all.extend(workload_parts::buttons(cx, &view.name, &offered));
     all
 }
 
@@ -90,7 +93,7 @@ fn snapshots(cx: &Context, container: &str, all: &[ImageRecord]) -> Block {
         vec![
             Text::plain(name),
             Text::plain(image.size),
-            Text::Plain(parts::ago(cx, image.created)),
+            Text::Plain(workload_parts::ago(cx, image.created)),
             Text::Buttons(Vec::from_iter(restore)),
         ]
     });

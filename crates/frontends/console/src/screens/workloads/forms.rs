@@ -2,9 +2,8 @@
 
 use crate::action::{Change, Prompt};
 use crate::context::{Context, segment};
-use api::{Error, Result, view::JobView};
+use api::{Result, view::JobView};
 use futures_util::future::BoxFuture;
-use std::str::FromStr;
 
 /// Defines an action without fields, which posts to `/v1/<noun>s/<name>/<verb>`.
 macro_rules! verb {
@@ -59,25 +58,4 @@ pub fn post(cx: &Context, noun: &str, verb: &str) -> Result<Change> {
 /// The value of `dry_run` for the routes that read it from the body and ignore the query parameter.
 pub fn is_dry_run(cx: &Context) -> bool {
     cx.posted.get("intent").is_none_or(|intent| intent != "run")
-}
-
-/// Parses a field, unless it is empty.
-pub fn optional<T: FromStr>(cx: &Context, key: &str, example: &str) -> Result<Option<T>> {
-    let text = Some(cx.value(key).trim()).filter(|text| !text.is_empty());
-    text.map(str::parse)
-        .transpose()
-        .map_err(|_| Error::usage(format!("the value of {key} is not valid: write one such as {example}")))
-}
-
-/// Adds a flag for each of these fields. An empty field gets the value `absent`, or no flag.
-pub fn add_flags(cx: &Context, change: &mut Change, keys: &[&str], absent: Option<&str>) {
-    for key in keys {
-        if let Some(value) = Some(cx.value(key).trim()).filter(|value| !value.is_empty()).or(absent) {
-            change.command.extend([format!("--{key}"), value.to_owned()]);
-        }
-    }
-}
-
-pub fn or_empty(value: Option<impl ToString>) -> String {
-    value.map(|value| value.to_string()).unwrap_or_default()
 }

@@ -6,7 +6,11 @@ use crate::action::{Action, Change, Prompt};
 use crate::context::{Context, segment};
 use crate::{
     difference,
-    screens::variables::{self, Edit},
+    screens::{
+        parts,
+        variables::{self, Edit},
+        workload_parts::active_template,
+    },
 };
 use api::{
     Error, Name, Result,
@@ -102,8 +106,8 @@ impl Settings {
             command: shlex::split(cx.value("command"))
                 .ok_or_else(|| Error::usage("the command has an unclosed quotation mark"))?,
             limits: Limits {
-                memory: forms::optional(cx, "memory", "512M")?,
-                cpu: forms::optional(cx, "cpu", "0.5")?,
+                memory: parts::optional(cx, "memory", "512M")?,
+                cpu: parts::optional(cx, "cpu", "0.5")?,
                 ..Limits::default()
             },
         })
@@ -114,8 +118,8 @@ impl Settings {
         let all = [
             ("image", main.image.name.clone()),
             ("command", shlex::try_join(main.command.iter().flatten().map(String::as_str)).unwrap_or_default()),
-            ("memory", forms::or_empty(main.limits.memory)),
-            ("cpu", forms::or_empty(main.limits.cpu)),
+            ("memory", parts::or_empty(main.limits.memory)),
+            ("cpu", parts::or_empty(main.limits.cpu)),
         ];
         let given = all.iter().filter(|(key, _)| !cx.value(key).trim().is_empty());
         given
@@ -126,7 +130,7 @@ impl Settings {
 
     /// Ends the command line. The values of variables are left out, because they may be secret.
     fn add_flags(&self, cx: &Context, change: &mut Change) {
-        forms::add_flags(cx, change, &["memory", "cpu"], None);
+        parts::add_flags(cx, change, &["memory", "cpu"], None);
         self.env.describe(change);
         if !self.command.is_empty() {
             change.command.push("--".to_owned());
@@ -140,7 +144,7 @@ async fn has_image(cx: &Context, image: &str) -> bool {
 }
 
 fn count(cx: &Context) -> Result<u32> {
-    forms::optional(cx, "count", "3")?.ok_or_else(|| Error::usage("the number of instances is missing"))
+    parts::optional(cx, "count", "3")?.ok_or_else(|| Error::usage("the number of instances is missing"))
 }
 
 fn ask_add(cx: &Context) -> Prompt {
@@ -166,10 +170,10 @@ async fn add(cx: &Context) -> Result<Change> {
     let image = if image.contains([':', '/', '@']) { image.to_owned() } else { format!("{image}:latest") };
     let (count, settings) = (count(cx)?, Settings::read(cx)?);
     let mut change = Change::new("POST", LaunchRequest::PATH.to_owned(), &["job", "add", &image, &count.to_string()]);
-    forms::add_flags(cx, &mut change, &["name", "publish", "schedule"], None);
+    parts::add_flags(cx, &mut change, &["name", "publish", "schedule"], None);
     settings.add_flags(cx, &mut change);
     change.next = has_image(cx, &image).await.then(|| cx.href("/job", &[("name", name.as_str())]));
-    let schedule = forms::optional(cx, "schedule", "0 3 * * *")?.map(|cron| Schedule { cron, ..Schedule::default() });
+    let schedule = parts::optional(cx, "schedule", "0 3 * * *")?.map(|cron| Schedule { cron, ..Schedule::default() });
     let mut template = PodTemplate::new(ContainerTemplate {
         env: settings.env.set,
         command: Some(settings.command).filter(|command| !command.is_empty()),
@@ -198,10 +202,10 @@ async fn ask_scale(cx: &Context) -> Result<Prompt> {
 }
 
 fn scale(cx: &Context) -> Result<Change> {
-    let (count, per_server) = (count(cx)?, forms::optional::<u32>(cx, "per-server", "2")?);
+    let (count, per_server) = (count(cx)?, parts::optional::<u32>(cx, "per-server", "2")?);
     let mut change = forms::post(cx, "job", "scale")?;
     change.command.push(count.to_string());
-    forms::add_flags(cx, &mut change, &["per-server"], None);
+    parts::add_flags(cx, &mut change, &["per-server"], None);
     Ok(Change { body: json!({"count": count, "per_server": per_server, "dry_run": forms::is_dry_run(cx)}), ..change })
 }
 
@@ -214,12 +218,12 @@ fn ask_upgrade(cx: &Context) -> Result<Prompt> {
 
 async fn upgrade(cx: &Context) -> Result<Change> {
     let (mut change, settings) = (forms::post(cx, "job", "upgrade")?, Settings::read(cx)?);
-    forms::add_flags(cx, &mut change, &["image"], None);
+    parts::add_flags(cx, &mut change, &["image"], None);
     settings.add_flags(cx, &mut change);
     let job = forms::job(cx).await?;
-    change.difference = revisions::active_template(&job).containers.first().map(|main| settings.difference(cx, main));
+    change.difference = active_template(&job).containers.first().map(|main| settings.difference(cx, main));
     let request = UpgradeRequest {
-        image: forms::optional(cx, "image", "nginx:1.27")?,
+        image: parts::optional(cx, "image", "nginx:1.27")?,
         env: settings.env.set,
         command: Some(settings.command).filter(|command| !command.is_empty()),
         limits: Some(settings.limits).filter(|limits| *limits != Limits::default()),
@@ -243,7 +247,7 @@ fn ask_rollback(cx: &Context) -> Result<Prompt> {
 }
 
 async fn rollback(cx: &Context) -> Result<Change> {
-    let (revision, mut change) = (forms::optional::<u32>(cx, "revision", "2")?, forms::post(cx, "job", "rollback")?);
+    let (revision, mut change) = (parts::optional::<u32>(cx, "revision", "2")?, forms::post(cx, "job", "rollback")?);
     change.command.extend(revision.map(|revision| revision.to_string()));
     change.difference = revisions::rollback_difference(&forms::job(cx).await?, revision);
     let body = json!({"rollback": revision.unwrap_or(0), "dry_run": forms::is_dry_run(cx)});

@@ -1,12 +1,13 @@
 //! The action that edits a job's variables.
 
-use super::{forms, revisions::active_template};
+use super::forms;
 use crate::{
     action::{Action, Change, Prompt},
     context::Context,
     screens::{
-        data::parts::{link_button, note},
+        parts::{link_button, note},
         variables::{self, Edit},
+        workload_parts::active_template,
     },
 };
 use api::{

@@ -1,8 +1,14 @@
 //! The lists of jobs and schedules, and the page of a job.
 
-use super::{autoscaling, forms, job_actions as actions, job_variables, parts, revisions};
+use super::{autoscaling, forms, job_actions as actions, job_variables, revisions};
 use crate::context::{Context, search_field, segment};
-use crate::screens::{charts, data::parts::time, deployments::site_actions, status, variables};
+use crate::screens::{
+    charts,
+    deployments::site_actions,
+    parts::time,
+    status, variables,
+    workload_parts::{self, active_template, healthy},
+};
 use api::{
     Result,
     object::ObjectKind,
@@ -18,14 +24,10 @@ fn rollout_state(job: &JobView) -> Option<RolloutState> {
 fn first_cells(cx: &Context, job: &JobView) -> Vec<Text> {
     let (tone, state) = status::job(job.diagnosed());
     vec![
-        parts::link(cx, "/job", job.spec.name.as_str()),
+        workload_parts::link(cx, "/job", job.spec.name.as_str()),
         Text::status(tone, state),
-        Text::code(parts::image(revisions::active_template(job))),
+        Text::code(workload_parts::image(active_template(job))),
     ]
-}
-
-pub fn healthy(job: &JobView) -> Text {
-    Text::optional(job.spec.schedule.is_none().then(|| format!("{} of {}", job.diagnosed().healthy, job.wanted())))
 }
 
 /// Returns a job's schedule, and the time of its next run.
@@ -37,7 +39,7 @@ fn timing(job: &JobView) -> [Text; 2] {
 
 fn list_page(cx: &Context, title: &str, table: Table, add: Option<Button>) -> Page {
     let mut page = Page { buttons: Vec::from_iter(add.clone()), filters: vec![search_field(cx)], ..Page::new(title) };
-    page.add("", parts::table_or(cx, table, "A job runs instances of an image, all the time or on a schedule.", add));
+    page.add("", workload_parts::table_or(cx, table, "A job runs instances of an image, all the time or on a schedule.", add));
     page
 }
 
@@ -53,7 +55,7 @@ pub async fn schedules(cx: &Context) -> Result<Page> {
     let (jobs, Table { summary, pages, .. }) = cx.list::<JobView>("/v1/jobs?last_slot=0&scheduled=true").await?;
     let rows = jobs.iter().map(|job| {
         let switch = if job.spec.stopped { &actions::START } else { &actions::STOP };
-        let buttons = parts::buttons(cx, job.spec.name.as_str(), &[&actions::RUN, switch]);
+        let buttons = workload_parts::buttons(cx, job.spec.name.as_str(), &[&actions::RUN, switch]);
         [first_cells(cx, job), timing(job).to_vec(), vec![Text::Buttons(buttons)]].concat()
     });
     let table =
@@ -70,16 +72,16 @@ pub async fn show(cx: &Context) -> Result<Page> {
     page.emphasise(&main_actions(&job));
     // The rollout's own section explains a rollback.
     let is_rollback = job.diagnosed().problem == Some(Problem::RolledBack);
-    page.add("Problems", if is_rollback { Vec::new() } else { Vec::from_iter(parts::why(cx, tone, name).await) });
+    page.add("Problems", if is_rollback { Vec::new() } else { Vec::from_iter(workload_parts::why(cx, tone, name).await) });
     page.add("Rollout", rollout(&job));
-    let mut facts = parts::template_facts(revisions::active_template(&job));
+    let mut facts = workload_parts::template_facts(active_template(&job));
     if job.spec.schedule.is_some() {
         facts.extend(["Schedule", "Next run"].into_iter().zip(timing(&job)));
     } else {
         let figures = vec![("Healthy instances", healthy(&job)), ("Revision", Text::plain(job.active_revision()))];
-        page.add("", vec![Block::Figures(parts::labelled(figures))]);
-        let table = parts::instances(cx, &format!("/v1/containers?of={}", segment(name))).await?;
-        page.add("Instances", parts::table_or(cx, table, "The job has no instances.", None));
+        page.add("", vec![Block::Figures(workload_parts::labelled(figures))]);
+        let table = workload_parts::instances(cx, &format!("/v1/containers?of={}", segment(name))).await?;
+        page.add("Instances", workload_parts::table_or(cx, table, "The job has no instances.", None));
     }
     if job.spec.run.is_none() {
         let all: Vec<RunView> = cx.get(&format!("{path}/runs")).await?;
@@ -87,10 +89,10 @@ pub async fn show(cx: &Context) -> Result<Page> {
         page.add("Usage", charts::history(cx, &[(ObjectKind::Job, name)]).await);
     }
     let stack = job.metadata.as_ref().and_then(|own| own.owner.as_ref()).filter(|owner| owner.kind == ObjectKind::Stack);
-    facts.extend(stack.map(|stack| ("Stack", parts::link(cx, "/stack", &stack.name))));
+    facts.extend(stack.map(|stack| ("Stack", workload_parts::link(cx, "/stack", &stack.name))));
     let edit = job_variables::EDIT.button(cx, &[("name", name)]).filter(|_| job.spec.run.is_none());
-    page.add("Variables", variables::table(cx, revisions::active_template(&job), None, edit));
-    page.add("Details", vec![Block::Facts(parts::labelled(facts))]);
+    page.add("Variables", variables::table(cx, active_template(&job), None, edit));
+    page.add("Details", vec![Block::Facts(workload_parts::labelled(facts))]);
     page.add("Revisions", revisions::blocks(cx, &job, &actions::ROLLBACK));
     Ok(page)
 }
@@ -122,12 +124,12 @@ fn buttons(cx: &Context, job: &JobView) -> Vec<Button> {
         (&actions::STOP, !spec.stopped),
     ];
     let offered: Vec<_> = offered.iter().filter(|(_, applies)| *applies && spec.run.is_none()).map(|one| one.0).collect();
-    let mut all = parts::buttons(cx, name, &offered);
+    let mut all = workload_parts::buttons(cx, name, &offered);
     all.extend(site_actions::ADD.button(cx, &[("job", name)]).filter(|_| is_service && spec.run.is_none()));
     let place = all.len().min(1);
-    all.splice(place..place, parts::logs_button(cx, name));
+    all.splice(place..place, workload_parts::logs_button(cx, name));
     // In a crash loop, the button would come and go, and move the others.
-    all.extend(job.instances.iter().filter(|one| !one.recovering).find_map(|one| parts::terminal_button(cx, one)));
+    all.extend(job.instances.iter().filter(|one| !one.recovering).find_map(|one| workload_parts::terminal_button(cx, one)));
     all.extend(actions::DELETE.button(cx, &[("name", name)]));
     all
 }
@@ -161,12 +163,12 @@ fn runs(cx: &Context, mut all: Vec<RunView>) -> Block {
             RunState::Queued | RunState::Waiting | RunState::Running => Tone::Busy,
         };
         vec![
-            parts::optional_link(cx, "/job", run.name.as_ref()),
+            workload_parts::optional_link(cx, "/job", run.name.as_ref()),
             Text::Status(tone, format!("{:?}", run.state).to_lowercase()),
-            Text::Plain(parts::ago(cx, run.at)),
+            Text::Plain(workload_parts::ago(cx, run.at)),
             Text::optional(run.duration),
             Text::optional(run.exit_code),
-            Text::optional(run.message.as_deref().map(parts::shorten)),
+            Text::optional(run.message.as_deref().map(workload_parts::shorten)),
         ]
     });
     Block::Table(cx.paged_by("runs", Table::new(&["Run", "State", "Time", "Duration", "Exit code", "Message"], rows.collect())))

@@ -3,18 +3,15 @@
 mod autoscaling;
 mod container_actions;
 mod containers;
-pub mod forms;
+mod forms;
 mod job_actions;
 mod job_variables;
 mod jobs;
 mod other_problems;
 mod overview;
-pub mod parts;
 mod revisions;
 mod servers;
 mod usage;
-
-pub use {jobs::healthy, revisions::active_template};
 
 use crate::action::{Action, Screen};
 

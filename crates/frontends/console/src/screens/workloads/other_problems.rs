@@ -1,7 +1,9 @@
 //! The overview's problems beyond servers and workloads: the manager's alerts, broken databases and failed operations.
 
-use super::parts;
-use crate::{context::Context, screens::alerts};
+use crate::{
+    context::Context,
+    screens::{alerts, workload_parts},
+};
 use api::{
     Result, Span,
     alert::{Alert, Condition},
@@ -51,12 +53,12 @@ fn most_serious(alerts: &[Notice]) -> Vec<Notice> {
 }
 
 fn unchecked(what: &str, reason: &str) -> Notice {
-    parts::notice(Tone::Neutral, &format!("Not checked: {what}"), &[reason.to_owned()])
+    workload_parts::notice(Tone::Neutral, &format!("Not checked: {what}"), &[reason.to_owned()])
 }
 
 fn linked(tone: Tone, title: &str, detail: Option<String>, href: String) -> Notice {
     let buttons = vec![Button { text: "Details".to_owned(), href, is_dangerous: false }];
-    Notice { buttons, ..parts::notice(tone, title, detail.as_slice()) }
+    Notice { buttons, ..workload_parts::notice(tone, title, detail.as_slice()) }
 }
 
 /// Describes the first container that has a problem or awaits its first check. The primary comes first.

@@ -1,13 +1,13 @@
 //! The first page: the problems with their remedies, then the map of servers and instances.
 
-use super::{container_actions, job_actions, other_problems, parts, servers};
+use super::{container_actions, job_actions, other_problems, servers};
 use crate::action::Action;
 use crate::context::Context;
 use crate::screens::{
     administration::project_table,
-    data::parts::link_button,
     deployments::{CREATE_APPLICATION, deploy_button},
-    status,
+    parts::link_button,
+    status, workload_parts,
 };
 use api::{
     Result,
@@ -47,7 +47,7 @@ pub async fn show(cx: &Context) -> Result<Page> {
         status(&overview, is_serious, problems.len(), is_wide || cx.roles.len() == 1 && cx.may(api::path::CLUSTER_STATUS));
     page.add("Problems", problems);
     let list = |path| cx.href(if is_wide { "/projects" } else { path }, &[]);
-    let mut summary = vec![Block::Figures(parts::labelled(vec![
+    let mut summary = vec![Block::Figures(workload_parts::labelled(vec![
         ("Servers", Text::link(overview.server_count, cx.href("/servers", &[]))),
         ("Jobs", Text::link(overview.jobs, list("/jobs"))),
         ("Healthy instances", Text::link(format!("{} of {}", overview.healthy, overview.instances), list("/containers"))),
@@ -57,7 +57,7 @@ pub async fn show(cx: &Context) -> Result<Page> {
         let lines = ["Deploy a git repository or a Compose file, or create a job from an image.".to_owned()];
         summary.push(Block::Empty(Notice {
             buttons: std::mem::take(&mut page.buttons),
-            ..parts::notice(Tone::Neutral, "Nothing runs yet", &lines)
+            ..workload_parts::notice(Tone::Neutral, "Nothing runs yet", &lines)
         }));
     }
     page.add("", summary);
@@ -70,7 +70,7 @@ pub async fn show(cx: &Context) -> Result<Page> {
 async fn elsewhere(cx: &Context) -> Result<Option<Notice>> {
     let all: Overview = cx.widened().await?.get("/v1/overview?brief=true").await?;
     let count = all.problem_count - all.problems_by_project.get(&cx.project).unwrap_or(&0);
-    let notice = parts::notice(Tone::Warning, &format!("Workloads with problems in other projects: {count}"), &[]);
+    let notice = workload_parts::notice(Tone::Warning, &format!("Workloads with problems in other projects: {count}"), &[]);
     Ok((count > 0).then(|| Notice { buttons: vec![link_button("Show all projects", "/".to_owned())], ..notice }))
 }
 
@@ -110,10 +110,12 @@ fn problem(cx: &Context, problem: &WorkloadProblem) -> Block {
         (Problem::RolledBack, _) => vec![&job_actions::UPGRADE],
         (Problem::Blocked, _) => Vec::new(),
     };
-    let mut buttons = Vec::from_iter(parts::logs_button(cx, name).filter(|_| problem.kind == Problem::Failing));
-    buttons.extend(parts::buttons(cx, name, &actions));
-    buttons.push(parts::page_button(cx, "Details", if problem.is_job { "/job" } else { "/container" }, name));
-    Block::Notice(cx.localised(name, Notice { buttons, ..parts::explanation(status::problem_tone(problem.kind), &problem.why) }))
+    let mut buttons = Vec::from_iter(workload_parts::logs_button(cx, name).filter(|_| problem.kind == Problem::Failing));
+    buttons.extend(workload_parts::buttons(cx, name, &actions));
+    buttons.push(workload_parts::page_button(cx, "Details", if problem.is_job { "/job" } else { "/container" }, name));
+    Block::Notice(
+        cx.localised(name, Notice { buttons, ..workload_parts::explanation(status::problem_tone(problem.kind), &problem.why) }),
+    )
 }
 
 #[cfg(test)]

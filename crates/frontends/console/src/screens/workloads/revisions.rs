@@ -1,19 +1,18 @@
 //! A job's revisions, and the differences between them.
 
-use super::parts;
-use crate::{action::Action, context::Context, difference::masked};
-use api::{spec::PodTemplate, view::JobView};
+use crate::{
+    action::Action,
+    context::Context,
+    difference::masked,
+    screens::workload_parts::{self, active_template},
+};
+use api::view::JobView;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use web::{Block, Table, Text, Tone};
 
 /// The most lines of a difference that a page shows.
 const MAX_LINES: usize = 200;
-
-/// Returns the template that the job's instances should run, which is an earlier one after a failed upgrade.
-pub fn active_template(job: &JobView) -> &PodTemplate {
-    job.spec.past(job.active_revision()).map_or(&job.spec.template, |past| &past.template).as_ref()
-}
 
 /// Lists the revisions, and shows what the selected or the newest one changed.
 pub fn blocks(cx: &Context, job: &JobView, rollback: &Action) -> Vec<Block> {
@@ -41,8 +40,8 @@ pub fn blocks(cx: &Context, job: &JobView, rollback: &Action) -> Vec<Block> {
         vec![
             name,
             state,
-            Text::code(parts::image(template)),
-            Text::optional(since.map(|at| parts::ago(cx, at))),
+            Text::code(workload_parts::image(template)),
+            Text::optional(since.map(|at| workload_parts::ago(cx, at))),
             Text::Buttons(Vec::from_iter(button)),
         ]
     });
@@ -85,8 +84,8 @@ fn difference(old: &Value, new: &Value) -> Vec<String> {
     for key in BTreeSet::from_iter(before.keys().chain(after.keys())) {
         if before.get(key) != after.get(key) {
             let variable = key.split_once(".env.").unwrap_or_default().1;
-            lines.extend(before.get(key).map(|value| parts::shorten(&format!("- {key}: {}", masked(variable, value)))));
-            lines.extend(after.get(key).map(|value| parts::shorten(&format!("+ {key}: {}", masked(variable, value)))));
+            lines.extend(before.get(key).map(|value| workload_parts::shorten(&format!("- {key}: {}", masked(variable, value)))));
+            lines.extend(after.get(key).map(|value| workload_parts::shorten(&format!("+ {key}: {}", masked(variable, value)))));
         }
     }
     lines

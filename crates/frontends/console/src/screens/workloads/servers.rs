@@ -1,12 +1,9 @@
 //! The list of servers, the page of one, and their actions.
 
-use super::{
-    forms::{self, verb},
-    parts,
-};
+use super::forms::{self, verb};
 use crate::action::{Action, Change, Prompt};
 use crate::context::{Context, search_field, segment};
-use crate::screens::{charts, status};
+use crate::screens::{charts, status, workload_parts};
 use api::{
     Cpu, Result,
     cluster::server::Liveness,
@@ -103,9 +100,9 @@ pub fn problem(cx: &Context, server: &ServerView) -> Option<Block> {
         _ if server.problems.is_empty() => return None,
         _ => (Tone::Warning, "reports problems", "Drain it if the repair would disturb its instances.", &DRAIN),
     };
-    let mut notice = parts::notice(tone, &format!("{name} {what}"), &server.problems);
+    let mut notice = workload_parts::notice(tone, &format!("{name} {what}"), &server.problems);
     notice.lines.push(advice.to_owned());
-    Some(Block::Notice(Notice { buttons: parts::buttons(cx, name, &[action]), ..notice }))
+    Some(Block::Notice(Notice { buttons: workload_parts::buttons(cx, name, &[action]), ..notice }))
 }
 
 fn meters(server: &ServerView) -> [Meter; 2] {
@@ -152,7 +149,7 @@ pub fn table(cx: &Context, servers: &[ServerOverview]) -> Table {
         } else {
             Text::Status(Tone::Bad, format!("{failing} of {instances} failing"))
         };
-        let name = parts::link(cx, "/server", server.spec.name.as_str());
+        let name = workload_parts::link(cx, "/server", server.spec.name.as_str());
         vec![name, Text::Status(tone, state), Text::plain(role(server)), Text::code(server.spec.address), count, cpu, memory]
     });
     Table::new(&["Name", "State", "Role", "Address", "Instances", "CPU", "Memory"], rows.collect())
@@ -160,11 +157,11 @@ pub fn table(cx: &Context, servers: &[ServerOverview]) -> Table {
 
 pub async fn list(cx: &Context) -> Result<Page> {
     let cx = &cx.widened().await?;
-    let overview: Overview = cx.get(&format!("/v1/overview?brief=true&{}", parts::offset_query(cx))).await?;
+    let overview: Overview = cx.get(&format!("/v1/overview?brief=true&{}", workload_parts::offset_query(cx))).await?;
     let mut page = Page { buttons: Vec::from_iter(ADD.button(cx, &[])), filters: vec![search_field(cx)], ..Page::new("Servers") };
     page.status = cx.value("q").is_empty().then(|| cluster_status(&overview));
-    let table = parts::with_pages(cx, table(cx, &overview.servers), overview.server_count);
-    page.add("", parts::table_or(cx, table, "Servers run the cluster's containers.", ADD.button(cx, &[])));
+    let table = workload_parts::with_pages(cx, table(cx, &overview.servers), overview.server_count);
+    page.add("", workload_parts::table_or(cx, table, "Servers run the cluster's containers.", ADD.button(cx, &[])));
     Ok(page)
 }
 
@@ -172,10 +169,10 @@ pub async fn show(cx: &Context) -> Result<Page> {
     let server: ServerView = cx.get(&forms::subject_path(cx, "server")?).await?;
     let (spec, name) = (&server.spec, server.spec.name.as_str());
     let wide = cx.widened().await?;
-    let instances = parts::instances(&wide, &format!("/v1/containers?server={}", segment(name))).await?;
+    let instances = workload_parts::instances(&wide, &format!("/v1/containers?server={}", segment(name))).await?;
     let mut page =
         Page { parents: vec![Link::new("Servers", cx.href("/servers", &[]))], status: Some(status(&server)), ..Page::new(name) };
-    page.buttons = parts::buttons(
+    page.buttons = workload_parts::buttons(
         cx,
         name,
         &[if spec.cordoned { &UNCORDON } else { &CORDON }, if spec.draining { &UNDRAIN } else { &DRAIN }],
@@ -193,16 +190,16 @@ pub async fn show(cx: &Context) -> Result<Page> {
         ("System", Text::Plain(format!("{}, {}", spec.facts.os, spec.facts.arch))),
         ("Kernel", Text::plain(&spec.facts.kernel)),
         ("Version", Text::plain(&spec.facts.version)),
-        ("Joined", Text::Plain(parts::ago(cx, spec.joined))),
-        ("Labels", parts::labels(&spec.labels)),
+        ("Joined", Text::Plain(workload_parts::ago(cx, spec.joined))),
+        ("Labels", workload_parts::labels(&spec.labels)),
     ];
-    page.add("Details", vec![Block::Facts(parts::labelled(facts))]);
+    page.add("Details", vec![Block::Facts(workload_parts::labelled(facts))]);
     let empty = if wide.covers_all_projects() {
         "No instance is on this server."
     } else {
         "No instance of this project is on this server."
     };
-    page.add("Instances", parts::table_or(cx, instances, empty, None));
+    page.add("Instances", workload_parts::table_or(cx, instances, empty, None));
     page.add("Usage", charts::history(cx, &[(ObjectKind::Server, name)]).await);
     Ok(page)
 }

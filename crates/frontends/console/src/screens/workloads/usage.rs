@@ -1,8 +1,7 @@
 //! The usage table, and the charts of one instance of a job. The history has only the sum of a job's instances.
 
-use super::parts;
 use crate::context::{Context, segment};
-use crate::screens::charts::chart_with_limit;
+use crate::screens::{charts::chart_with_limit, workload_parts};
 use api::{
     Result, Span, Timestamp,
     history::{Metric, Series, UsageHistory},
@@ -19,11 +18,12 @@ const INTERVAL: u64 = 30_000;
 const TIMEOUT: Duration = Duration::from_millis(750);
 
 pub async fn table(cx: &Context, by: &str) -> Result<Table> {
-    let ranking: UsageRanking = cx.get(&format!("/v1/stats:ranking?by={}&{}", segment(by), parts::offset_query(cx))).await?;
+    let ranking: UsageRanking =
+        cx.get(&format!("/v1/stats:ranking?by={}&{}", segment(by), workload_parts::offset_query(cx))).await?;
     let rows = ranking.rows.iter().map(|row| {
         vec![
-            parts::link(cx, "/container", &row.name),
-            parts::link(cx, "/server", row.server.as_str()),
+            workload_parts::link(cx, "/container", &row.name),
+            workload_parts::link(cx, "/server", row.server.as_str()),
             Text::Plain(format!("{:.1}%", row.cpu_milli as f64 / 10.0)),
             Text::plain(row.stats.memory),
             Text::Plain(format!("{} in, {} out", row.stats.received, row.stats.sent)),
@@ -36,7 +36,7 @@ pub async fn table(cx: &Context, by: &str) -> Result<Table> {
             Some(Link { is_current: key == by, ..Link::new(&column.title, cx.with(&[("usage", &key), ("offset", "")])) });
         column.is_numeric = true;
     }
-    Ok(parts::with_pages(cx, table, ranking.total))
+    Ok(workload_parts::with_pages(cx, table, ranking.total))
 }
 
 /// Draws the recent usage of an instance of a job.

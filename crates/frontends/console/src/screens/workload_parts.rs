@@ -1,4 +1,4 @@
-//! The links, notices and tables that several screens of workloads show.
+//! The links, notices and tables about jobs and containers that several screens show.
 
 use crate::action::Action;
 use crate::context::{Context, segment};
@@ -6,7 +6,7 @@ use crate::screens::status;
 use api::{
     Result,
     spec::{Limits, PodTemplate, Probe},
-    view::{ContainerView, Explanation, InstanceState, overview::PAGE_ROWS},
+    view::{ContainerView, Explanation, InstanceState, JobView, overview::PAGE_ROWS},
 };
 use std::collections::BTreeMap;
 use web::{Block, Button, Link, Notice, Table, Text, Tone};
@@ -153,6 +153,15 @@ fn codes(items: Vec<String>) -> Text {
 
 pub fn labels(labels: &BTreeMap<String, String>) -> Text {
     codes(labels.iter().map(|(key, value)| format!("{key}={value}")).collect())
+}
+
+/// Returns the template that the job's instances should run, which is an earlier one after a failed upgrade.
+pub fn active_template(job: &JobView) -> &PodTemplate {
+    job.spec.past(job.active_revision()).map_or(&job.spec.template, |past| &past.template).as_ref()
+}
+
+pub fn healthy(job: &JobView) -> Text {
+    Text::optional(job.spec.schedule.is_none().then(|| format!("{} of {}", job.diagnosed().healthy, job.wanted())))
 }
 
 pub fn image(template: &PodTemplate) -> &str {

@@ -1,7 +1,8 @@
-//! Parts of pages and forms that the screens for data and for administration share.
+//! Parts of pages and forms that screens of any subject use.
 
 use api::{Error, Result, Timestamp};
 use futures_util::future::BoxFuture;
+use std::str::FromStr;
 use web::{Block, Button, Field, Input, Link, Notice, Page, Table, Text, Tone};
 
 use crate::action::{Action, Change, Prompt};
@@ -32,6 +33,27 @@ pub fn option<'a>(cx: &'a Context, change: &mut Change, key: &str) -> Option<&'a
     let value = Some(cx.value(key).trim()).filter(|value| !value.is_empty())?;
     change.command.extend([format!("--{key}"), value.to_owned()]);
     Some(value)
+}
+
+/// Parses a field, unless it is empty.
+pub fn optional<T: FromStr>(cx: &Context, key: &str, example: &str) -> Result<Option<T>> {
+    let text = Some(cx.value(key).trim()).filter(|text| !text.is_empty());
+    text.map(str::parse)
+        .transpose()
+        .map_err(|_| Error::usage(format!("the value of {key} is not valid: write one such as {example}")))
+}
+
+/// Adds a flag for each of these fields. An empty field gets the value `absent`, or no flag.
+pub fn add_flags(cx: &Context, change: &mut Change, keys: &[&str], absent: Option<&str>) {
+    for key in keys {
+        if let Some(value) = Some(cx.value(key).trim()).filter(|value| !value.is_empty()).or(absent) {
+            change.command.extend([format!("--{key}"), value.to_owned()]);
+        }
+    }
+}
+
+pub fn or_empty(value: Option<impl ToString>) -> String {
+    value.map(|value| value.to_string()).unwrap_or_default()
 }
 
 /// Returns a query string with those of the page's parameters among `keys` that are set.
