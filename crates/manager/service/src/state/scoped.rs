@@ -9,12 +9,9 @@ use crate::{
     state::{
         resources::{self, ResourceId},
         updates::{Interest, Updates},
-        view,
+        view::{self, Listed},
     },
-    workloads::{
-        containers::{ContainerRef, Selection, find_view},
-        jobs::Listed,
-    },
+    workloads::containers::{ContainerRef, Selection, find_view},
 };
 use admit::Actor;
 use api::{

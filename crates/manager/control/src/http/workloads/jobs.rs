@@ -23,8 +23,9 @@ use service::{
     state::{
         scoped::{ScopedCluster, ScopedState},
         updates::Interest,
+        view::Listed,
     },
-    workloads::jobs::{Jobs, Listed, PutJobRequest, StateChange},
+    workloads::jobs::{Jobs, PutJobRequest, StateChange},
 };
 use wire::server::{ApiError, Body, Json};
 

@@ -16,7 +16,10 @@ use axum::{
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
-use service::workloads::instances::{Destination, Instances, SIGKILL, authorise_command};
+use service::workloads::{
+    containers::SIGKILL,
+    instances::{Destination, Instances, authorise_command},
+};
 use wire::{
     identity::Principal,
     server::{ApiError, Body, Json},

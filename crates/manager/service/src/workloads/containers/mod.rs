@@ -10,7 +10,7 @@ pub use lookup::{find_standalone, find_view, whole_job};
 pub use network::StaticAddress;
 pub use selection::{ContainerRef, Selection};
 
-use crate::{infrastructure::agents::Agents, state::view, workloads::instances::SIGKILL};
+use crate::{infrastructure::agents::Agents, state::view};
 use admit::Actor;
 use api::{
     ClusterState, Error, Kind, Result, Target,
@@ -24,6 +24,8 @@ use cluster::{Cluster, Transaction};
 use plan::storage::locality::warnings;
 use std::time::Duration;
 
+/// The signal of a forced removal. It is also the default of a request to send a signal, as in `docker kill`.
+pub const SIGKILL: i32 = 9;
 /// How long a forced removal waits for the agent to confirm that the signal was sent.
 const KILL_TIMEOUT: Duration = Duration::from_secs(2);
 /// The delay before the signal is sent again.

@@ -11,6 +11,7 @@ mod stats;
 pub use entry::{Entry, Instance, Log, authorise_command};
 
 use crate::infrastructure::agents::{Agents, with_server_name};
+use crate::workloads::containers::SIGKILL;
 use admit::{Actor, Verb, access::Protected, target::resolve};
 use api::{
     ClusterState, Error, InstanceId, Name, Result, Span, Target,
@@ -24,8 +25,6 @@ use cluster::Cluster;
 use std::{sync::Arc, time::Duration};
 use wire::client::Client;
 
-/// The default signal, as in `docker kill`.
-pub const SIGKILL: i32 = 9;
 /// How long a server has to say whether it keeps the log of a removed instance.
 const PREVIOUS_LOG_TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -1,6 +1,5 @@
 //! Jobs: their creation, scaling, upgrades, runs and deletion.
 
-mod census;
 mod definition;
 pub mod guard;
 mod put;
@@ -14,8 +13,6 @@ mod tests;
 mod upgrade;
 
 pub use admit::job::DefineMode;
-pub(crate) use census::Census;
-pub use census::Listed;
 pub use definition::stage_definition;
 pub use put::PutJobRequest;
 pub use rollout::Rollout;
@@ -25,7 +22,7 @@ pub use upgrade::stage_upgrade;
 use crate::{
     images::{Images, PruneBlocker},
     infrastructure::agents::Agents,
-    state::view,
+    state::view::{self, Listed},
     workloads::commits::Commits,
 };
 use admit::{Actor, Verb, job::NewJob};

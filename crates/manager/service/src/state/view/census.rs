@@ -38,7 +38,7 @@ struct Condition {
 
 /// The counts of a job's instances, and those that are listed.
 #[derive(Default)]
-pub(crate) struct Census<'a> {
+pub(super) struct Census<'a> {
     /// The number of ready instances that should run.
     pub running: u32,
     /// The number of those that have the revision in force.

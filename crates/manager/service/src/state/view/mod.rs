@@ -1,6 +1,9 @@
 //! Computes the API's views of containers, jobs and servers from the cluster state. Does no I/O.
 
-use crate::workloads::jobs::{Census, Listed};
+mod census;
+
+pub use census::Listed;
+
 use api::{
     ClusterState, Name,
     cluster::server::{Liveness, ServerSpec},
@@ -12,6 +15,7 @@ use api::{
     spec::{ContainerSpec, JobSpec, PodTemplate, Power},
     view::{ContainerDetail, ContainerView, InstanceDiagnosis, InstanceState, JobState, JobView, ServerView},
 };
+use census::Census;
 use cluster::clock;
 use plan::diagnosis::{self, Finding};
 use std::sync::Arc;
@@ -308,7 +312,7 @@ pub fn template<'a>(state: &'a ClusterState, owner: Owner<'_>, placement: &Place
 
 #[cfg(test)]
 mod tests {
-    use crate::{state::view, workloads::jobs::Listed};
+    use crate::state::view::{self, Listed};
     use api::{InstanceId, Timestamp, report::Crash};
     use std::sync::Arc;
 
