@@ -4,7 +4,7 @@ use super::{
     account_claims::{AccountClaims, Bound, Reference, api_audience, snapshot},
     identities::Identities,
 };
-use crate::kubernetes::manifests::failure;
+use crate::kubernetes::errors::failure;
 use admit::{
     Actor,
     access::{calling_server, kubernetes::user_info},

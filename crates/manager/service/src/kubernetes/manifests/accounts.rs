@@ -1,6 +1,7 @@
 //! The rules for manifests that concern service accounts and the objects that Roost provides for them.
 
-use super::{errors::derived, stored::ManifestId};
+use super::stored::ManifestId;
+use crate::kubernetes::errors::derived;
 use api::{ClusterState, spec::PodTemplate};
 use kubemap::status::in_cluster::provided_name;
 use kubeobject::{Failure, Kind, Reason};

@@ -2,7 +2,6 @@
 
 use super::{
     Deletion, Manifests, affects_ingresses, claims,
-    errors::{derived, failure},
     lifecycle::{self, Propagation},
     objects::stage_pruning,
     obstacle::Obstacle,
@@ -12,6 +11,7 @@ use super::{
     webhooks::Review,
     write::authorise,
 };
+use crate::kubernetes::errors::{derived, failure};
 use crate::workloads::jobs;
 use admit::{Actor, Verb, manifests::owner_of, references::no_resource};
 use api::{

@@ -3,7 +3,8 @@
 //! The agent dials the pod's own address inside the pod's network. No address that a user wrote is ever used, so the Endpoints of
 //! a Service without a selector and the target of an ExternalName cannot be reached.
 
-use super::{Manifests, errors::failure, stored::ManifestId};
+use super::{Manifests, stored::ManifestId};
+use crate::kubernetes::errors::failure;
 use admit::Actor;
 use api::{
     ClusterState, InstanceId,

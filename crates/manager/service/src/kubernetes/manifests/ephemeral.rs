@@ -2,12 +2,12 @@
 
 use super::{
     Manifests, Outcome,
-    errors::failure,
     own::own_write,
     pod_labels::{refuse, requested},
     stored::ManifestId,
     write::authorise,
 };
+use crate::kubernetes::errors::failure;
 use admit::{Actor, Verb};
 use api::{ClusterState, Name, plan::WorkloadId, resource::Manifest, spec::HostInstance};
 use cluster::Transaction;

@@ -3,12 +3,11 @@
 use super::{
     accounts,
     claims::{Unbound, prepare_claim, stage_condemned, stage_job, stage_jobs, substitute_volumes},
-    endpoints,
-    errors::failure,
-    isolation, pod_labels,
+    endpoints, isolation, pod_labels,
     stored::{ManifestId, set},
 };
 use crate::{
+    kubernetes::errors::failure,
     state::{objects::members::needs_adoption, records},
     storage::volumes::stage_declared,
     workloads::jobs::{self, DefineMode, scaling},

@@ -3,11 +3,10 @@
 use super::{
     Manifests, Outcome,
     cluster_objects::metadata_changes,
-    errors::{derived, failure},
-    own::own_job,
-    own::own_write,
+    own::{own_job, own_write},
     stored::ManifestId,
 };
+use crate::kubernetes::errors::{derived, failure};
 use admit::Actor;
 use api::{
     ClusterState, InstanceId,

@@ -1,16 +1,10 @@
 //! Scales workloads. Scaling never changes a template, so operators may do it.
 
 use super::{
-    Manifests, Scaling,
-    errors::{derived, failure},
-    objects::Objects,
-    obstacle::Obstacle,
-    own::own_write,
-    staging::Admitted,
-    stored::ManifestId,
-    webhooks::Review,
-    write::rfc3339,
+    Manifests, Scaling, objects::Objects, obstacle::Obstacle, own::own_write, staging::Admitted, stored::ManifestId,
+    webhooks::Review, write::rfc3339,
 };
+use crate::kubernetes::errors::{derived, failure};
 use admit::{Actor, Verb};
 use api::{Name, Result, resource::Manifest, view::ScaleRequest};
 use cluster::Transaction;

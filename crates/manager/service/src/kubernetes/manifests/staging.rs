@@ -1,14 +1,13 @@
 //! Stages a valid document with its objects, for a client's write or for a stack.
 
 use super::{
-    Manifests, affects_ingresses, claims,
-    errors::failure,
-    lifecycle,
+    Manifests, affects_ingresses, claims, lifecycle,
     objects::{Objects, stage_pruning},
     obstacle::Obstacle,
     revisions, safeguards,
     stored::{ManifestId, set},
 };
+use crate::kubernetes::errors::failure;
 use crate::workloads::jobs::{self, DefineMode};
 use admit::Actor;
 use api::{ClusterState, Error, Result, cluster::event::EventReason, resource::Manifest, volume::Volume};

@@ -3,8 +3,8 @@
 use super::{
     Manifests,
     access::{KAPP_ORIGINAL, LAST_APPLIED},
-    errors::failure,
 };
+use crate::kubernetes::errors::failure;
 use admit::{Actor, Verb, secret_values::decrypt_secret};
 use api::{
     ClusterState, Error, Name, Result,

@@ -3,12 +3,12 @@
 use super::{
     Manifests,
     claims::Progress,
-    errors::{api_error, failure},
     objects::Objects,
     obstacle::{Obstacle, is_revoked},
     own::{own_job, projects},
     stored::ManifestId,
 };
+use crate::kubernetes::errors::{api_error, failure};
 use crate::storage::volumes::Selector;
 use admit::{
     Actor, Verb,

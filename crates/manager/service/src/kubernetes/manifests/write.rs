@@ -1,15 +1,14 @@
 //! Creates and changes manifests, for the Kubernetes API and for Roost's routes of resources.
 
 use super::{
-    Manifests, Outcome, claims,
-    errors::{api_error, derived, failure},
-    lifecycle,
+    Manifests, Outcome, claims, lifecycle,
     objects::is_orphan,
     own::own_write,
     staging::Admitted,
     stored::{ManifestId, set, take},
     webhooks::Review,
 };
+use crate::kubernetes::errors::{api_error, derived, failure};
 use admit::{Actor, Verb};
 use api::{ClusterState, Error, Name, Result, Timestamp, project::ProjectId, resource::Manifest};
 use cluster::{Transaction, clock};

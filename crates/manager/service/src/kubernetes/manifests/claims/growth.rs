@@ -1,9 +1,11 @@
 //! Enlarges the volume of a slot when its claim asks for more.
 
-use crate::kubernetes::manifests::{
-    Manifests,
+use crate::kubernetes::{
     errors::failure,
-    stored::{ManifestId, take},
+    manifests::{
+        Manifests,
+        stored::{ManifestId, take},
+    },
 };
 use admit::{Actor, volume::settings::RESIZE_MIN};
 use api::{Bytes, volume::request::VolumeSettings};

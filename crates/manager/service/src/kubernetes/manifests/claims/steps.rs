@@ -9,7 +9,10 @@ use super::{
     snapshot, volume_id,
 };
 use crate::{
-    kubernetes::manifests::{Manifests, errors::api_error, objects::Objects, own::own_write, stored::ManifestId},
+    kubernetes::{
+        errors::api_error,
+        manifests::{Manifests, objects::Objects, own::own_write, stored::ManifestId},
+    },
     storage::volumes::Selector,
 };
 use admit::Actor;

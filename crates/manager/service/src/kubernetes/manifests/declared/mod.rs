@@ -7,13 +7,13 @@ pub(crate) use super::staging::Staging;
 use super::{
     access::{KAPP_ORIGINAL, LAST_APPLIED},
     claims::BOUND_BY_CONTROLLER,
-    errors::api_error,
     lifecycle::{added_by_controllers, edit_list},
     own::own_job,
     pull::PullSecrets,
     revisions::REVISION,
     stored::{ManifestId, containers, secret_data, set, take},
 };
+use crate::kubernetes::errors::api_error;
 use api::{
     ClusterState, Error, Name, Result,
     collections::CollectMap as _,

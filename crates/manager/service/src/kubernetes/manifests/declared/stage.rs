@@ -1,17 +1,19 @@
 //! Stages a manifest of a stack. It replaces the stored one, and the stack has fetched its images and prepared its volume.
 
 use super::{Declared, digest_key, is_autoscaled, remove_address};
-use crate::kubernetes::manifests::{
-    Manifests,
-    claims::{BOUND_BY_CONTROLLER, stage_stored},
+use crate::kubernetes::{
     errors::api_error,
-    lifecycle::added_by_controllers,
-    own::own_write,
-    revisions::REVISION,
-    staging::{Admitted, Staging},
-    stored::{set, take},
-    webhooks::{Review, has_refused},
-    write::authorise,
+    manifests::{
+        Manifests,
+        claims::{BOUND_BY_CONTROLLER, stage_stored},
+        lifecycle::added_by_controllers,
+        own::own_write,
+        revisions::REVISION,
+        staging::{Admitted, Staging},
+        stored::{set, take},
+        webhooks::{Review, has_refused},
+        write::authorise,
+    },
 };
 use admit::manifests::is_released;
 use api::{ClusterState, Result, volume::Volume};

@@ -4,7 +4,10 @@ use super::{
     marks::{Propagation, edit_list},
     owners::{self, Finder, Presence, references, text},
 };
-use crate::kubernetes::manifests::{Manifests, errors::failure, own::own_job, stored::ManifestId};
+use crate::kubernetes::{
+    errors::failure,
+    manifests::{Manifests, own::own_job, stored::ManifestId},
+};
 use admit::Actor;
 use api::{
     ClusterState, Name, Span, Timestamp,

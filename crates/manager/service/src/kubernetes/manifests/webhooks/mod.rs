@@ -11,7 +11,8 @@ pub(super) use rounds::has_refused;
 pub(crate) use rounds::in_batch;
 pub use rounds::with_webhook_warnings;
 
-use super::{Manifests, errors::api_error, stored::ManifestId};
+use super::{Manifests, stored::ManifestId};
+use crate::kubernetes::errors::api_error;
 use api::{ClusterState, Name};
 use cluster::{CachedState, Transaction};
 use kubemap::names::VERSION_SHIFT;
