@@ -5,6 +5,7 @@
 
 mod access;
 mod accounts;
+mod claim_steps;
 mod claims;
 mod cluster_objects;
 mod custom;

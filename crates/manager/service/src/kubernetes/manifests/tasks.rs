@@ -2,7 +2,7 @@
 
 use super::{
     Manifests,
-    claims::Progress,
+    claim_steps::Progress,
     objects::Objects,
     obstacle::{Obstacle, is_revoked},
     own::{own_job, projects},

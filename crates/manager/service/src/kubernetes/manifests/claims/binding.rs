@@ -87,7 +87,7 @@ pub fn substitute_volumes(snapshot: Snapshot<'_>, compiled: &mut Compiled) {
 }
 
 /// Binds a waiting claim to the PersistentVolume that suits it, if there is one.
-pub(super) fn stage_binding(txn: &mut Transaction, id: &ManifestId) -> Result<()> {
+pub fn stage_binding(txn: &mut Transaction, id: &ManifestId) -> Result<()> {
     let state = txn.state();
     let snapshot = id.snapshot(&state);
     let claim = Claim::find(snapshot, &id.name).filter(|claim| !claim.is_bound);

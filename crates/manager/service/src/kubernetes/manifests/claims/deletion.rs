@@ -27,7 +27,7 @@ fn stage_mark(txn: &mut Transaction, id: &ManifestId) -> Result<()> {
 }
 
 /// Whether the data of a claim outlives it. It does if the claim has lost its PersistentVolume, whose policy is then unknown.
-pub(super) fn keeps_data(snapshot: Snapshot<'_>, claim: &Claim<'_>) -> bool {
+pub fn keeps_data(snapshot: Snapshot<'_>, claim: &Claim<'_>) -> bool {
     match &claim.persistent_volume {
         Some(name) => PersistentVolume::find(snapshot, name).is_none_or(PersistentVolume::is_retained),
         None => claim.is_bound && claims::class_retains(snapshot, claim.spec),
@@ -35,7 +35,7 @@ pub(super) fn keeps_data(snapshot: Snapshot<'_>, claim: &Claim<'_>) -> bool {
 }
 
 /// Whether a terminating claim can be removed, once the volume of its slot has been deleted.
-pub(super) fn is_unused(state: &ClusterState, claim: &Claim<'_>) -> bool {
+pub fn is_unused(state: &ClusterState, claim: &Claim<'_>) -> bool {
     !claim.is_bound || !is_mounted(state, &claim.volume)
 }
 
@@ -73,7 +73,7 @@ impl Manifests {
     }
 
     /// Removes a terminating claim that is no longer in use. A slot that still wants a pod gets a new claim with a new UID.
-    pub(super) fn stage_end(&self, txn: &mut Transaction, id: &ManifestId) -> Result<()> {
+    pub(in crate::kubernetes::manifests) fn stage_end(&self, txn: &mut Transaction, id: &ManifestId) -> Result<()> {
         let state = txn.state();
         let snapshot = id.snapshot(&state);
         let Some(claim) = Claim::find(snapshot, &id.name).filter(|claim| claim.is_terminating && is_unused(&state, claim)) else {
@@ -96,7 +96,7 @@ impl Manifests {
 }
 
 /// Returns the stored name of the volume that must be deleted together with a released PersistentVolume.
-pub(super) fn reclaimed(volume: PersistentVolume<'_>) -> Option<String> {
+pub fn reclaimed(volume: PersistentVolume<'_>) -> Option<String> {
     match volume.backing() {
         Backing::Volume(name) if volume.phase() == Phase::Released && !volume.is_retained() => Some(name),
         _ => None,
@@ -104,7 +104,7 @@ pub(super) fn reclaimed(volume: PersistentVolume<'_>) -> Option<String> {
 }
 
 /// Returns the claims of the pods that a StatefulSet is being scaled below, if its policy deletes them.
-pub(super) fn condemned(state: &ClusterState, user: &User<'_>) -> Vec<String> {
+pub fn condemned(state: &ClusterState, user: &User<'_>) -> Vec<String> {
     if !user.templates.iter().any(ClaimTemplate::is_deleted_when_scaled) {
         return Vec::new();
     }

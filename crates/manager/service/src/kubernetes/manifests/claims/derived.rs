@@ -39,7 +39,7 @@ pub fn stage_stored(txn: &mut Transaction, id: &ManifestId) -> Result<()> {
 }
 
 /// Stages the derived PersistentVolume that `is_meant` accepts by its name and its volume, together with its claim.
-pub(super) fn stage_volume(txn: &mut Transaction, is_meant: impl Fn(&str, &str) -> bool) -> Result<()> {
+pub fn stage_volume(txn: &mut Transaction, is_meant: impl Fn(&str, &str) -> bool) -> Result<()> {
     let state = txn.state();
     let Some((identity, document)) = status::volume_to_store(snapshot(&state, Default::default()), is_meant) else {
         return Ok(());

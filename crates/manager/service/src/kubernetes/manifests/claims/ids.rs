@@ -8,15 +8,15 @@ use api::{
 use kubemap::status::Snapshot;
 use kubeobject::Kind;
 
-pub(super) fn snapshot(state: &ClusterState, project: ProjectId) -> Snapshot<'_> {
+pub fn snapshot(state: &ClusterState, project: ProjectId) -> Snapshot<'_> {
     let namespace = state.projects.name_of(project).unwrap_or(project::DEFAULT);
     Snapshot { state, project, namespace, now: cluster::clock::now() }
 }
 
-pub(super) fn claim_id(project: ProjectId, name: &str) -> Result<ManifestId> {
+pub fn claim_id(project: ProjectId, name: &str) -> Result<ManifestId> {
     ManifestId::new(project, Kind::PersistentVolumeClaim, name)
 }
 
-pub(super) fn volume_id(name: &str) -> Result<ManifestId> {
+pub fn volume_id(name: &str) -> Result<ManifestId> {
     ManifestId::new(ProjectId::DEFAULT, Kind::PersistentVolume, name)
 }

@@ -16,7 +16,7 @@ use kubeobject::Kind;
 use plan::storage::locality::holders;
 
 /// A workload whose job mounts claims.
-pub(super) struct User<'a> {
+pub struct User<'a> {
     pub id: ManifestId,
     pub job: &'a JobSpec,
     pub templates: Vec<ClaimTemplate<'a>>,

@@ -1,20 +1,16 @@
 //! The background work on the claims of one project. The default project's includes the PersistentVolumes.
 
 use super::{
-    binding::stage_binding,
-    claim_id,
-    deletion::{condemned, is_unused, keeps_data, reclaimed, stage_condemned},
-    derived,
-    jobs::{User, stage_job},
-    snapshot, volume_id,
-};
-use crate::{
-    kubernetes::{
-        errors::api_error,
-        manifests::{Manifests, objects::Objects, own::own_write, stored::ManifestId},
+    Manifests,
+    claims::{
+        User, claim_id, condemned, is_unused, keeps_data, reclaimed, snapshot, stage_binding, stage_condemned, stage_job,
+        stage_volume, volume_id,
     },
-    storage::volumes::Selector,
+    objects::Objects,
+    own::own_write,
+    stored::ManifestId,
 };
+use crate::{kubernetes::errors::api_error, storage::volumes::Selector};
 use admit::Actor;
 use api::{ClusterState, Error, Name, Result, cluster::event::EventReason, project::ProjectId, spec::ClaimedVolumes};
 use cluster::Transaction;
@@ -125,7 +121,7 @@ fn has_other_volumes(state: &ClusterState, User { id, job, .. }: &User<'_>) -> b
 
 impl Manifests {
     /// Takes the steps that are due. One that fails does not hold up the others.
-    pub(in crate::kubernetes::manifests) async fn settle_claims(&self, project: ProjectId) -> Result<()> {
+    pub(super) async fn settle_claims(&self, project: ProjectId) -> Result<()> {
         let mut earlier = Vec::new();
         for _ in 0..ROUNDS_MAX {
             let (due, mut failure) = (steps(&self.cluster.state(), project).0, None);
@@ -170,7 +166,7 @@ impl Manifests {
             |record: &Name| ManifestId::of_record(&state, record).ok_or_else(|| Error::conflict("the workload has been deleted"));
         match step {
             Step::Bind(name) => stage_binding(txn, &claim_id(project, name)?),
-            Step::Retain(volume) => derived::stage_volume(txn, |_, own| own == volume),
+            Step::Retain(volume) => stage_volume(txn, |_, own| own == volume),
             Step::End(name, _) => self.stage_end(txn, &claim_id(project, name)?),
             Step::Create(_, document) => {
                 let id = claim_id(project, document["metadata"]["name"].as_str().unwrap_or_default())?;
