@@ -26,6 +26,7 @@ mod requirements;
 mod resource;
 mod sites;
 mod source;
+mod staging;
 mod undo;
 mod unknown_fields;
 mod volume_servers;
