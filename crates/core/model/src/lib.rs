@@ -25,6 +25,7 @@ pub mod project;
 pub mod reader;
 pub mod report;
 pub mod resource;
+mod resource_kind;
 pub mod spec;
 pub mod stream;
 pub mod user;

@@ -97,7 +97,7 @@
 //!
 //! The registry (TCP [`REGISTRY_PORT`]) has the paths of the OCI distribution specification, below `/v2/`.
 
-use crate::resource::Kind;
+use crate::resource_kind::Kind;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 /// TCP port of the control plane's API, and UDP port of its heartbeats.

@@ -2,7 +2,7 @@
 //!
 //! Values are JSON of the type named beside each key. A prefix ends in `/` so that no key is a prefix of another kind.
 
-use crate::{primitives::name::Name, resource::Kind};
+use crate::{primitives::name::Name, resource_kind::Kind};
 
 /// The key of the [`crate::spec::ClusterSpec`]. A cluster exists exactly when this key does.
 pub const CLUSTER: &str = "cluster";

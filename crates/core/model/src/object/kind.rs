@@ -1,6 +1,6 @@
 //! The kinds of objects in a cluster.
 
-use crate::{Error, resource::Kind};
+use crate::{Error, resource_kind::Kind};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, de};
 use std::{fmt, str::FromStr};

@@ -13,13 +13,11 @@ pub use label_selector::{LabelOperator, LabelRequirement, LabelSelector};
 pub use selector::Selector;
 pub use uid::Uid;
 
-use crate::{Name, Timestamp, cluster::store_key, reader::content};
+use crate::{Name, Timestamp, cluster::store_key, project, reader::content};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt, ops::Deref};
 
-/// The name of the project that a request without one is about.
-pub const DEFAULT_PROJECT: &str = "default";
 /// The number of leading characters of a token's hash that form its public id, which is also its name.
 pub const TOKEN_ID_LENGTH: usize = 12;
 
@@ -135,7 +133,7 @@ impl ObjectMeta {
     pub fn new(object: &ObjectRef, uid: Uid, created: Timestamp) -> Self {
         Self {
             kind: object.kind,
-            project: DEFAULT_PROJECT.to_owned(),
+            project: project::DEFAULT.to_owned(),
             name: object.name.clone(),
             uid,
             labels: BTreeMap::new(),

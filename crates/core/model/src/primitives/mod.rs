@@ -6,5 +6,6 @@ pub mod diff;
 pub mod duration;
 pub mod name;
 pub mod port;
+pub(crate) mod protocol;
 pub mod quantity;
 pub mod text;

@@ -3,9 +3,6 @@
 use super::LocalName;
 use crate::{Name, Result};
 
-/// The length of the longest local name that every project accepts.
-pub const PROJECT_NAME_MAX: usize = crate::primitives::name::NAME_MAX - crate::project::PREFIX_LEN;
-
 /// Returns `text` if it is a local name of at most `limit` characters, and otherwise its start followed by its hash.
 pub fn fitting_name(text: &str, limit: usize) -> Result<LocalName> {
     if let Ok(name) = text.parse::<Name>()

@@ -6,6 +6,9 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use std::{fmt, str::FromStr};
 
+/// The length of the longest local name that every project accepts.
+pub const PROJECT_NAME_MAX: usize = crate::primitives::name::NAME_MAX - crate::project::PREFIX_LEN;
+
 /// A name from a request or a document, before it has its project's prefix. No object can be looked up with it, because the
 /// cluster state has stored names, whose type is [`Name`].
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
@@ -25,7 +28,7 @@ impl LocalName {
     /// Returns the stored name in a project. A name with the prefix of another project is refused.
     pub fn stored(&self, project: ProjectId) -> Result<Name> {
         project.qualify(self.as_str())?.parse().map_err(|_: Error| {
-            Error::usage(format!("{self} is too long: a name in a project has at most {} characters", super::PROJECT_NAME_MAX))
+            Error::usage(format!("{self} is too long: a name in a project has at most {PROJECT_NAME_MAX} characters"))
         })
     }
 

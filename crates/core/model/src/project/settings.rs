@@ -1,7 +1,7 @@
 //! The quota and the permissions of a project.
 
 use super::id::ProjectId;
-use crate::{Bytes, Cpu, Name, spec::Protocol};
+use crate::{Bytes, Cpu, Name, primitives::protocol::Protocol};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};

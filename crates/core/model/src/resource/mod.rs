@@ -1,12 +1,11 @@
 //! The parts of resources that servers need: the list of kinds, secrets, certificates, shares and pools.
 
 pub mod https;
-mod kind;
 pub mod pool;
 mod secret;
 pub mod share;
 
-pub use kind::Kind;
+pub use crate::resource_kind::Kind;
 pub use pool::Pool;
 pub use secret::Secret;
 pub use share::Share;
@@ -17,35 +16,6 @@ use crate::{
     spec::{ImageRef, PublishedPort},
 };
 use std::collections::BTreeMap;
-
-/// The list of resource kinds. Invokes the macro `$then` with one entry per kind: its name (also its module's name), its spec
-/// type in `api::resource`, its plural and a description.
-#[macro_export]
-macro_rules! resources {
-    ($then:ident) => {
-        $then! {
-            autoscaler: Autoscaler, "autoscalers", "a rule that sets a job's number of instances from its load";
-            backup: Backup, "backups", "data saved on a schedule, and proven by restoring it";
-            channel: Channel, "channels", "a mailbox, chat or monitoring service that alerts are sent to";
-            config: Config, "configs", "a text that containers see as a file";
-            db: Db, "dbs", "a MariaDB or PostgreSQL with its users and databases";
-            endpoint: Endpoint, "endpoints", "service discovery through DNS and a Consul-compatible API";
-            fleet: Fleet, "fleets", "a group of servers that are added and removed on demand";
-            lb: Lb, "lbs", "a load balancer: HAProxy, Nginx or the kernel";
-            manifest: Manifest, "manifests", "a Kubernetes object, which Roost runs as objects of its own";
-            network: Network, "networks", "an isolated network whose containers can reach each other";
-            policy: Policy, "policies", "limits the connections of instances that are selected by label";
-            pool: Pool, "pools", "a replicated file system for volumes: GlusterFS or MooseFS";
-            rule: Rule, "rules", "allows or denies connections from one network to another";
-            secret: Secret, "secrets", "a value that only chosen containers can read";
-            share: Share, "shares", "a directory of one server that others mount over NFS";
-            vip: Vip, "vips", "a floating IP, which moves to another server when its holder fails";
-            vservice: Vservice, "vservices", "a virtual service: one address for instances selected by label";
-            webhook: Webhook, "webhooks", "a URL that the cluster's events are sent to, signed";
-            webserver: Webserver, "webservers", "an Nginx that serves many sites at one address";
-        }
-    };
-}
 
 /// A function that encrypts a value for the store.
 pub type Seal<'a> = &'a dyn Fn(&[u8]) -> String;

@@ -28,6 +28,7 @@ mod update;
 pub mod validate;
 mod vip;
 
+pub use crate::primitives::protocol::Protocol;
 pub use affinity::{InstanceAffinity, ServerPreference, TopologySpread};
 pub use claimed::{ClaimedVolumes, SubstituteVolume};
 pub use container::bundles::{BundleItem, BundleMount, BundleRef, BundleSource, Variable};
@@ -94,33 +95,6 @@ pub enum ContainerKind {
     System,
 }
 
-/// Transport protocol of a port.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Default, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum Protocol {
-    /// TCP.
-    #[default]
-    Tcp,
-    /// UDP.
-    Udp,
-}
-
-impl Protocol {
-    /// Returns `tcp` or `udp`.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Tcp => "tcp",
-            Self::Udp => "udp",
-        }
-    }
-    /// Formats a port as users type it: `80`, `53/udp`.
-    pub fn format_port(self, port: u16) -> String {
-        match self {
-            Self::Tcp => port.to_string(),
-            Self::Udp => format!("{port}/udp"),
-        }
-    }
-}
 /// A server port that is forwarded to a port of a pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 pub struct PublishedPort {

@@ -6,7 +6,7 @@ use crate::{
     Name,
     primitives::bundle::is_key,
     reader::content,
-    resource::Kind,
+    resource_kind::Kind,
     spec::{InstanceFact, is_default, limits, service_account::TokenFile},
 };
 use schemars::JsonSchema;

@@ -1,6 +1,6 @@
 //! Projected files: files in a container whose content comes from the cluster instead of the image.
 
-use crate::{primitives::name::Name, reader::content, resource::Kind, spec::is_default};
+use crate::{primitives::name::Name, reader::content, resource_kind::Kind, spec::is_default};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
