@@ -6,12 +6,10 @@ mod link;
 pub mod outage;
 mod pool;
 mod retry;
-mod route;
 mod streaming;
 mod verbs;
 
-pub use crate::connection::io::Upgraded;
-pub use route::Route;
+pub use crate::connection::{io::Upgraded, route::Route};
 pub use streaming::{Download, LINE_MAX, Lines};
 
 use crate::{

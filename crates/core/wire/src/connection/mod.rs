@@ -2,4 +2,5 @@
 
 pub mod io;
 pub mod race;
+pub mod route;
 pub mod tls;

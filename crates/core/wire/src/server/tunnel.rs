@@ -2,10 +2,11 @@
 
 use super::{ConnectionPermit, accept, bind_unix_when_released};
 use crate::{
-    client::{Route, outage},
+    client::outage,
     connection::{
         io::{Connection, copy_duplex, linger},
         race::connect_any,
+        route::Route,
         tls::Remote,
     },
     identity::LiveIdentity,
