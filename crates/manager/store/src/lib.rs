@@ -21,14 +21,16 @@ pub mod dump;
 pub mod embedded;
 mod error;
 pub mod etcd;
+mod limits;
 pub mod memory;
 mod replica;
 mod revision;
 mod watch;
 
-pub use commit::{Commit, Entry, Guard, MAX_COMMIT_BYTES, MAX_GUARDS, MAX_KEY, MAX_VALUE, MAX_WRITES, Write};
+pub use commit::{Commit, Entry, Guard, Write};
 pub use error::{Result, StoreError};
 pub use futures_util::future::BoxFuture;
+pub use limits::{MAX_COMMIT_BYTES, MAX_GUARDS, MAX_KEY, MAX_VALUE, MAX_WRITES};
 pub use replica::{Member, MemberChange, Replica, ReplicaStatus};
 pub use revision::{KeyState, Revision};
 pub use watch::{Event, Watch};
