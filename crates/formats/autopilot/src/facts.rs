@@ -14,6 +14,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
+/// The [`Facts::origin`] of an application that is made from a Compose file.
+pub(crate) const COMPOSE_ORIGIN: &str = "Compose file";
+
 pub struct Facts {
     /// The name of the application and of its stack.
     pub name: Name,

@@ -112,7 +112,7 @@ impl Source {
     /// The origin of an application that is built from a folder or a commit.
     pub const FOLDER: &str = crate::cluster::FOLDER;
     /// The origin of an application that is made from a Compose file.
-    pub const COMPOSE: &str = "Compose file";
+    pub const COMPOSE: &str = crate::facts::COMPOSE_ORIGIN;
 
     /// Returns an image's name without its tag and digest.
     pub fn repository(image: &str) -> &str {

@@ -20,7 +20,8 @@ pub use project::main_service;
 pub(crate) use variables::stored_secret;
 
 use crate::{
-    Facts, Image, Input, Source,
+    Facts, Image, Input,
+    facts::COMPOSE_ORIGIN,
     source::{Files, Processes},
 };
 use api::{
@@ -101,7 +102,7 @@ fn origin(facts: &Facts) -> StackOrigin {
         Input::Deployed { image } => facts.cluster.build.clone().filter(|build| build.image == image.name),
         _ => None,
     };
-    let take_over_label = (facts.origin == Source::COMPOSE).then(|| compose::translate::PROJECT_LABEL.to_owned());
+    let take_over_label = (facts.origin == COMPOSE_ORIGIN).then(|| compose::translate::PROJECT_LABEL.to_owned());
     StackOrigin { source: facts.origin.clone(), replace: false, take_over_label, build }
 }
 
