@@ -1,15 +1,17 @@
 //! Finds cycles of files that use each other within a package.
 //!
-//! A cycle is allowed only between a module and its descendants. Names are followed through `use` to where they are defined.
+//! A cycle is allowed only between a module and its descendants. A file uses the module that defines a name, and also each
+//! module whose re-export leads there, except for its own ancestors. Paths in macro calls and in serde's attributes count too.
 
 use super::{
     Finding,
     source::{Source, is_for_tests},
     workspace::{Package, Workspace},
 };
+use proc_macro2::{TokenStream, TokenTree};
 use std::collections::{BTreeMap, BTreeSet};
 use syn::{
-    ItemFn, ItemMod, ItemUse, UseTree,
+    ItemFn, ItemMod, ItemUse, LitStr, Macro, MetaList, UseTree, Visibility,
     visit::{self, Visit},
 };
 
@@ -49,15 +51,18 @@ impl<'a> Crate<'a> {
         Self { files: files.collect() }
     }
 
-    /// Returns the module that defines the item at `path`, following at most `steps` re-exports.
-    fn definition(&self, path: &[String], steps: usize) -> Option<&ModulePath> {
-        let length = (0..=path.len()).rev().find(|length| self.files.contains_key(&path[..*length]))?;
-        let (module, file) = self.files.get_key_value(&path[..length])?;
-        let next = path.get(length).and_then(|name| file.imported.get(name)).filter(|next| *next != path);
-        match next {
-            Some(next) if steps > 0 => self.definition(next, steps - 1).or(Some(module)),
-            _ => Some(module),
+    /// Returns the module that `path` names, and then each module that re-exports lead to. The last one defines the item.
+    fn providers(&self, path: &[String]) -> Vec<&ModulePath> {
+        let mut modules = Vec::new();
+        let mut path = path.to_vec();
+        while modules.len() <= MAX_STEPS
+            && let Some((module, file)) = (0..=path.len()).rev().find_map(|length| self.files.get_key_value(&path[..length]))
+        {
+            modules.push(module);
+            let Some(next) = through_import(&file.imported, &path[module.len()..]) else { break };
+            path = next;
         }
+        modules
     }
 
     /// The other files that each file uses, with the names that it takes from them.
@@ -66,7 +71,11 @@ impl<'a> Crate<'a> {
         for (from, file) in &self.files {
             let own = edges.entry(from).or_default();
             for path in &file.used {
-                if let Some(to) = self.definition(path, MAX_STEPS).filter(|to| *to != from) {
+                let providers = self.providers(path);
+                let Some((definition, passed)) = providers.split_last() else { continue };
+                // A file is part of its ancestors, so a name that they only pass on does not make it depend on them.
+                let passed = passed.iter().filter(|module| !from.starts_with(module));
+                for to in passed.chain([definition]).copied().filter(|to| *to != from) {
                     own.entry(to).or_default().extend(path.last().map(String::as_str));
                 }
             }
@@ -150,6 +159,12 @@ fn module_path(file: &str) -> Option<ModulePath> {
     }
 }
 
+/// Returns `path` from the crate root, if its first segment is one of the `imported` names.
+fn through_import(imported: &BTreeMap<String, ModulePath>, path: &[String]) -> Option<ModulePath> {
+    let (first, rest) = path.split_first()?;
+    Some([imported.get(first)?, rest].concat())
+}
+
 fn scan_file<'a>(
     path: &'a str,
     source: &Source,
@@ -158,6 +173,8 @@ fn scan_file<'a>(
 ) -> File<'a> {
     let is_module = |path: &[String]| all.contains_key(path);
     let mut walk = Visitor { module: module.clone(), is_module: &is_module, imported: BTreeMap::new(), used: BTreeSet::new() };
+    // A path can start with a name that is imported further down, so the first pass only serves to collect the imports.
+    walk.visit_file(&source.syntax);
     walk.visit_file(&source.syntax);
     File { path, imported: walk.imported, used: walk.used }
 }
@@ -181,7 +198,10 @@ impl Visitor<'_> {
             "super" => self.module.split_last()?.1.to_vec(),
             name => {
                 let child: ModulePath = self.module.iter().cloned().chain([name.to_owned()]).collect();
-                return (self.is_module)(&child).then(|| child.into_iter().chain(rest.iter().cloned()).collect());
+                if (self.is_module)(&child) {
+                    return Some([&child, rest].concat());
+                }
+                return through_import(&self.imported, path);
             }
         };
         for segment in rest {
@@ -204,6 +224,35 @@ impl Visitor<'_> {
             self.used.insert(path.clone());
             self.imported.extend(name.map(|name| (name, path)));
         }
+    }
+
+    /// Records a path outside a `use` declaration. A single name needs no record, because it is local or has been imported.
+    fn record(&mut self, path: &[String]) {
+        if path.len() > 1 {
+            self.used.extend(self.absolute(path));
+        }
+    }
+
+    /// Records every sequence of the form `a::b` in the arguments of a macro, which syn does not parse.
+    fn scan_tokens(&mut self, tokens: TokenStream) {
+        let mut path = Vec::new();
+        let mut colons = 0;
+        for token in tokens {
+            if matches!(&token, TokenTree::Punct(punct) if punct.as_char() == ':') {
+                colons += 1;
+                continue;
+            }
+            if colons != 2 || !matches!(token, TokenTree::Ident(_)) {
+                self.record(&std::mem::take(&mut path));
+            }
+            colons = 0;
+            match token {
+                TokenTree::Ident(name) => path.push(name.to_string()),
+                TokenTree::Group(group) => self.scan_tokens(group.stream()),
+                TokenTree::Punct(_) | TokenTree::Literal(_) => {}
+            }
+        }
+        self.record(&path);
     }
 }
 
@@ -229,12 +278,24 @@ impl<'ast> Visit<'ast> for Visitor<'_> {
     }
 
     fn visit_path(&mut self, path: &'ast syn::Path) {
-        let segments: Vec<_> = path.segments.iter().map(|segment| segment.ident.to_string()).collect();
-        if segments.len() > 1
-            && let Some(path) = self.absolute(&segments)
-        {
-            self.used.insert(path);
-        }
+        self.record(&path.segments.iter().map(|segment| segment.ident.to_string()).collect::<Vec<_>>());
         visit::visit_path(self, path);
+    }
+
+    /// Skips the path in `pub(in path)`, which uses nothing from that module.
+    fn visit_visibility(&mut self, _: &'ast Visibility) {}
+
+    fn visit_macro(&mut self, call: &'ast Macro) {
+        self.visit_path(&call.path);
+        self.scan_tokens(call.tokens.clone());
+    }
+
+    /// Records the paths in an attribute's arguments. serde and schemars take theirs as strings.
+    fn visit_meta_list(&mut self, list: &'ast MetaList) {
+        self.scan_tokens(list.tokens.clone());
+        if list.path.is_ident("serde") || list.path.is_ident("schemars") {
+            let strings = list.tokens.clone().into_iter().filter_map(|token| syn::parse2::<LitStr>(token.into()).ok());
+            strings.filter_map(|string| string.parse().ok()).for_each(|tokens| self.scan_tokens(tokens));
+        }
     }
 }

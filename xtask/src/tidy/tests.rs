@@ -193,17 +193,52 @@ fn files_that_use_each_other_in_a_cycle() {
     assert_eq!(files(both, "use crate::B;", "mod c;\n#[cfg(test)]\nmod tests {\n use crate::a::A;\n}"), NONE);
 }
 
+/// Returns the findings for a crate with the modules `a`, `b` and `b::c`.
+fn module_findings(a: &str, b: &str, c: &str) -> Vec<String> {
+    let files = [("lib", "mod a;\nmod b;"), ("a", a), ("b", b), ("b/c", c)]
+        .map(|(name, text)| (format!("crates/core/api/src/{name}.rs"), format!("//! M.\n{text}\n")));
+    findings(&files.iter().map(|(path, text)| (path.as_str(), text.as_str())).collect::<Vec<_>>())
+}
+
 #[test]
 fn a_cycle_through_a_parent_module_is_found() {
-    let files = |a: &str, b: &str, c: &str| {
-        let files = [("lib", "mod a;\nmod b;"), ("a", a), ("b", b), ("b/c", c)]
-            .map(|(name, text)| (format!("crates/core/api/src/{name}.rs"), format!("//! M.\n{text}\n")));
-        findings(&files.iter().map(|(path, text)| (path.as_str(), text.as_str())).collect::<Vec<_>>())
-    };
     let (a, b) = ("use crate::b::B;\npub struct A;", "mod c;\npub struct B(c::C);");
-    let [finding] = &files(a, b, "use crate::a::A;\npub struct C;")[..] else { panic!("one finding is expected") };
+    let [finding] = &module_findings(a, b, "use crate::a::A;\npub struct C;")[..] else { panic!("one finding is expected") };
     assert!(finding.contains("a → b (B); b → b::c (C); b::c → a (A)"), "{finding}");
-    assert_eq!(files(a, b, "use super::B;\npub struct C;"), NONE);
+    assert_eq!(module_findings(a, b, "use super::B;\npub struct C;"), NONE);
+}
+
+#[test]
+fn a_module_that_re_exports_a_name_is_part_of_a_cycle() {
+    let (b, c) = ("pub mod c;\npub use c::C;\nuse crate::a::A;", "pub struct C;");
+    for a in ["use crate::b::C;", "fn f(c: crate::b::C) {}"] {
+        let [finding] = &module_findings(a, b, c)[..] else { panic!("one finding is expected for {a}") };
+        assert!(finding.contains("a → b (C); b → a (A)"), "{finding}");
+    }
+    // A path to the child takes nothing from its parent.
+    assert_eq!(module_findings("use crate::b::c::C;", b, c), NONE);
+    // A child does not depend on its parent for a name that the parent only passes on.
+    assert_eq!(module_findings("use crate::b::c::C;", "pub mod c;\nuse crate::{a::A, one};", "use super::one;"), NONE);
+}
+
+#[test]
+fn a_cycle_is_found_in_every_form_of_path() {
+    for a in [
+        "fn f() { b::c::g() }\nuse crate::b;",
+        "fn f() { println!(\"{}\", [crate::b::c::g()].len()) }",
+        "fn f() -> S { m!(S { field: crate::b::c::g() }) }",
+        "#[error(\"{}\", crate::b::c::g())]\nstruct A;",
+        "struct A { #[serde(default = \"crate::b::c::g\")] field: u8 }",
+    ] {
+        let [finding] = &module_findings(a, "pub mod c;", "use crate::a::A;")[..] else {
+            panic!("one finding is expected for {a}")
+        };
+        assert!(finding.contains("a → b::c (g); b::c → a (A)"), "{finding}");
+    }
+    for a in ["fn f() { println!(\"crate::b::c::g\") }", "/// See [`crate::b::c::g`].\nstruct A;"] {
+        assert_eq!(module_findings(a, "pub mod c;", "use crate::a::A;"), NONE, "{a}");
+    }
+    assert_eq!(module_findings("use crate::b::c::C;", "pub mod c;\nuse crate::a::A;", "pub(in crate::b) struct C;"), NONE);
 }
 
 #[test]
