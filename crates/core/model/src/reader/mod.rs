@@ -34,6 +34,9 @@ pub struct Reader {
 
 thread_local! {
     /// The reader of the value that this thread is encoding. Serde has no other way to pass an argument to a field.
+    ///
+    /// The initial value applies only to plain `serde_json`, which writes the stored form. A response is encoded by
+    /// [`Reader::to_vec`], which always replaces it.
     static CURRENT: Cell<Reader> = const { Cell::new(Reader::TRUSTED) };
 }
 
@@ -49,6 +52,9 @@ impl Drop for Entered {
 impl Reader {
     /// A process of Roost, which receives everything in its stored form.
     pub const TRUSTED: Self = Self { project: ProjectId::DEFAULT, other_projects: true, values: true, logs: true };
+
+    /// A caller whose rights are not known. It receives no sensitive values, no log lines and no names with a project's prefix.
+    pub const RESTRICTED: Self = Self { project: ProjectId::DEFAULT, other_projects: false, values: false, logs: false };
 
     /// Returns a reader that may see everything in one project.
     pub const fn of_project(project: ProjectId) -> Self {

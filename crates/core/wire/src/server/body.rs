@@ -1,8 +1,9 @@
 //! Request and response bodies for handlers: size-limited JSON, errors with their HTTP status, and NDJSON streams.
 
 use axum::{
-    Extension,
+    Extension, Router,
     extract::{FromRequest, Request},
+    middleware::{self, Next},
     response::{IntoResponse, Response},
 };
 use bytes::Bytes;
@@ -36,9 +37,14 @@ pub async fn with_reader(reader: Reader, handler: impl Future<Output = Response>
     READER.scope(reader, handler).await
 }
 
-/// Returns the reader of the current request. The APIs that only Roost's own processes call do not set one.
+/// Makes a router encode all its responses for one reader. Routes that are added afterwards are not affected.
+pub fn for_reader(reader: Reader, router: Router) -> Router {
+    router.layer(middleware::from_fn(move |request: Request, next: Next| with_reader(reader, next.run(request))))
+}
+
+/// Returns the reader of the current request, or [`Reader::RESTRICTED`] if none has been established.
 pub fn reader() -> Reader {
-    READER.try_with(|reader| *reader).unwrap_or(Reader::TRUSTED)
+    READER.try_with(|reader| *reader).unwrap_or(Reader::RESTRICTED)
 }
 
 /// A JSON response, which is encoded for the request's [`reader`].
@@ -50,12 +56,12 @@ impl<T: Serialize> IntoResponse for Json<T> {
     }
 }
 
-/// Marks a response whose body was encoded for its reader, or is [`Opaque`].
+/// Marks a response whose body was encoded for its reader, or is [`Opaque`]. Only this module can create the mark.
 #[derive(Clone, Copy)]
-pub struct Cleared;
+pub struct Cleared(());
 
 fn cleared(response: impl IntoResponse) -> Response {
-    (Extension(Cleared), response).into_response()
+    (Extension(Cleared(())), response).into_response()
 }
 
 /// A response whose body is sent as it is, because it is a user's own data or was filtered in another way.
@@ -233,6 +239,25 @@ fn line<T: Serialize>(reader: Reader, value: &T) -> Result<Bytes, serde_json::Er
 #[cfg(test)]
 mod tests {
     use super::*;
+    use model::image::ImageConfig;
+    use tower::ServiceExt as _;
+
+    #[tokio::test]
+    async fn only_a_router_that_names_its_reader_sends_the_stored_form() {
+        let stored = || ("0p3fa91c--web", ImageConfig { env: vec!["KEY=hunter2".to_owned()], ..ImageConfig::default() });
+        let plain: Router = Router::new()
+            .route("/value", axum::routing::get(move || async move { Json(stored()) }))
+            .fallback(move || async move { ndjson(futures_util::stream::iter([stored()])) });
+        for (router, is_shown) in [(plain.clone(), false), (for_reader(Reader::TRUSTED, plain), true)] {
+            for path in ["/value", "/lines"] {
+                let request = http::Request::get(path).body(axum::body::Body::empty()).unwrap();
+                let body = router.clone().oneshot(request).await.unwrap().into_body().collect().await.unwrap().to_bytes();
+                let text = String::from_utf8_lossy(&body);
+                assert!(text.contains("KEY="), "{text}");
+                assert_eq!([text.contains("hunter2"), text.contains("0p3fa91c")], [is_shown; 2], "{text}");
+            }
+        }
+    }
 
     #[tokio::test]
     async fn an_array_of_any_length_is_valid_json() {

@@ -45,6 +45,7 @@ use model::{
     error::Error,
     path::{BLOBS, INSTANCES, LOGS, MANAGER, MANIFESTS, PORTS, PREVIOUS_LOGS, REACH, REPORT, STATS, UPLOADS},
     primitives::name::{InstanceId, Name},
+    reader::Reader,
     report::Report,
     stream::CALLER_HEADER,
 };
@@ -52,7 +53,7 @@ use serde::de::DeserializeOwned;
 use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
 use wire::{
     identity::Principal,
-    server::{ApiError, Body, Json},
+    server::{ApiError, Body, Json, for_reader},
 };
 
 /// How long a request waits for an unknown instance or server to appear in the assignment. The caller may have seen the change
@@ -62,8 +63,12 @@ const ASSIGNMENT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The number of body chunks that are buffered between a blocking thread and the connection.
 const BUFFERED_CHUNKS: usize = 8;
 
-/// Builds the router with all routes of the agent's API.
+/// Builds the router with all routes of the agent's API. Its callers are servers of the cluster, which need the stored form.
 pub fn router(engine: &Engine) -> Router {
+    for_reader(Reader::TRUSTED, routes(engine))
+}
+
+fn routes(engine: &Engine) -> Router {
     let one = |verb: &str| format!("{INSTANCES}/{{id}}/{verb}");
     Router::new()
         .route(&one("exec"), post(exec_session::exec))

@@ -14,9 +14,10 @@ use wire::server::{ApiError, Cleared, Json, Opaque};
 /// The maximum number of bytes read from the body of an agent's error.
 const ERROR_MAX_BYTES: usize = 1 << 20;
 
-/// The middleware. It runs after authorisation. Only the routes for joining and signing in have no actor.
+/// The middleware. It runs after authorisation. A request without an actor, such as one to join or sign in, gets the
+/// restricted reader.
 pub async fn select(request: Request, next: Next) -> Response {
-    let reader = request.extensions().get::<Actor>().map_or(Reader::TRUSTED, Actor::reader);
+    let reader = request.extensions().get::<Actor>().map_or(Reader::RESTRICTED, Actor::reader);
     let response = wire::server::with_reader(reader, next.run(request)).await;
     if is_cleared(&response) {
         response
@@ -64,5 +65,13 @@ mod tests {
             let response = router.clone().oneshot(Request::get(path).body(Body::empty()).unwrap()).await.unwrap();
             assert_eq!(response.status().as_u16(), status, "{path}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_request_without_an_actor_has_the_restricted_reader() {
+        let router =
+            Router::new().route("/", get(async || Json(wire::server::reader() == Reader::RESTRICTED))).layer(from_fn(select));
+        let response = router.oneshot(Request::get("/").body(Body::empty()).unwrap()).await.unwrap();
+        assert_eq!(axum::body::to_bytes(response.into_body(), 16).await.unwrap(), "true");
     }
 }

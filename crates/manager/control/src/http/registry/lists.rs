@@ -1,7 +1,10 @@
 //! Lists the registry's repositories, tags and referrers.
 
 use super::Reply;
-use api::image::registry::{Code, HeldManifest, OciError};
+use api::{
+    image::registry::{Code, HeldManifest, OciError},
+    reader::content::UserText,
+};
 use axum::{
     extract::Query,
     http::{HeaderName, HeaderValue, Uri, header},
@@ -46,7 +49,7 @@ fn page<'a>(all: impl Iterator<Item = &'a str>, asked: &Page, path: &str) -> Res
 }
 
 fn page_response(body: serde_json::Value, link: Option<String>) -> Response {
-    let mut response = Json(body).into_response();
+    let mut response = Json(UserText(body)).into_response();
     if let Some(value) = link.and_then(|link| HeaderValue::try_from(link).ok()) {
         response.headers_mut().insert(header::LINK, value);
     }
@@ -72,7 +75,7 @@ pub fn referrers(registry: &Registry, name: &str, digest: &str, uri: &Uri) -> Re
     let filter = query::<Filter>(uri).artifact_type;
     let manifests: Vec<_> = registry.referrers(name, digest, filter.as_deref()).iter().map(descriptor).collect();
     let index = json!({"schemaVersion": 2, "mediaType": "application/vnd.oci.image.index.v1+json", "manifests": manifests});
-    let mut response = Json(index).into_response();
+    let mut response = Json(UserText(index)).into_response();
     response.headers_mut().insert(header::CONTENT_TYPE, INDEX);
     if filter.is_some() {
         response.headers_mut().insert(FILTERS, HeaderValue::from_static("artifactType"));

@@ -27,6 +27,7 @@ use model::{
         quantity::Timestamp,
     },
     project,
+    reader::Reader,
     report::Phase,
     stream::LogQuery,
     view::{ContainerDetail, ContainerView, StatsView},
@@ -34,7 +35,7 @@ use model::{
 use std::{sync::Arc, time::Duration};
 use wire::{
     client::outage::{self, Outage},
-    server::{ApiError, Json},
+    server::{ApiError, Json, for_reader},
 };
 
 /// How long the manager must be unreachable before commands stop waiting for it. A manager that merely restarts is back sooner.
@@ -59,7 +60,7 @@ pub fn router(engine: &Engine, contact: Arc<Contact>, manager: Arc<ManagerLocati
     let local = LocalState { ctx: Arc::clone(&engine.0), contact, manager };
     let one = format!("{CONTAINERS}/{{target}}");
     let refuse = |State(local): State<LocalState>| async move { ApiError(local.manager_down()) };
-    Router::new()
+    let router = Router::new()
         .route(outage::PATH, get(outage_status))
         .route(SHUTDOWN_PATH, post(shut_down))
         .route(CONTAINERS, get(list))
@@ -72,7 +73,9 @@ pub fn router(engine: &Engine, contact: Arc<Contact>, manager: Arc<ManagerLocati
         .fallback(refuse)
         .method_not_allowed_fallback(refuse)
         .layer(middleware::from_fn_with_state(local.clone(), refuse_projects))
-        .with_state(local)
+        .with_state(local);
+    // Only root can open the socket.
+    for_reader(Reader::TRUSTED, router)
 }
 
 /// Refuses a request for a project, whose name only the manager can resolve. It would reach the default project's containers.

@@ -98,6 +98,7 @@ impl FakeManager {
             .route(AGENT_ASSIGNMENT_UPDATES, get(assignment_updates))
             .route(AGENT_REPORT_UPDATES, post(report_update))
             .with_state(Arc::clone(self));
+        let router = wire::server::for_reader(model::reader::Reader::TRUSTED, router);
         let listener = wire::server::bind(address).await.unwrap();
         let address = listener.local_addr().unwrap();
         let identity = self.authority.issue(&Subject::Server(testing::name("m")), Duration::from_secs(3600), &[]).unwrap();
