@@ -4,14 +4,19 @@ use crate::state::objects::visibility::{is_per_project, may_see_operation};
 use admit::{Actor, access::Verb};
 use api::{
     Error, Result,
+    backup::Outcome,
     collections::Order as _,
     operation::{OperationKind, OperationState, OperationView},
-    project::{ProjectScope, local_name},
-    view::ChangeSummary,
+    project::{ProjectId, ProjectScope, local_name},
+    reader::Reader,
+    resource::db::Upgrade,
+    view::{ChangeSummary, LaunchResult},
 };
 use cluster::{Cluster, operation_record::StoredOperation};
-use futures_util::Stream;
+use futures_util::{Stream, StreamExt as _};
 use operation::{Operations, Runner};
+use serde::{Serialize, de::DeserializeOwned};
+use serde_json::Value;
 
 /// The conditions that listed operations must meet. An absent one holds for all.
 #[derive(Clone, Debug, Default)]
@@ -41,6 +46,29 @@ fn may_read(actor: &Actor, operation: &StoredOperation) -> bool {
     may_see_operation(actor, operation) && (!quotes_data || actor.may(Verb::Secrets).is_ok())
 }
 
+/// Hides what a reader may not see in an operation's result. The result's value is stored as plain JSON, so the declarations of its
+/// fields apply only after it has been decoded to its type.
+fn redacted(reader: Reader, mut view: OperationView) -> OperationView {
+    let encode: fn(Reader, Value) -> Option<Value> = match view.kind {
+        _ if reader.values && reader.logs => return view,
+        OperationKind::Launch => encode_as::<LaunchResult>,
+        OperationKind::DbUpgrade => encode_as::<Upgrade>,
+        OperationKind::Backup | OperationKind::BackupProof | OperationKind::Restore => encode_as::<Vec<Outcome>>,
+        _ => return view,
+    };
+    // The names stay in their stored form, because the response's encoder translates them.
+    let reader = Reader { project: ProjectId::DEFAULT, other_projects: true, ..reader };
+    if let Some(result) = &mut view.result {
+        result.value = result.value.take().and_then(|value| encode(reader, value));
+    }
+    view
+}
+
+/// Encodes a stored `T` for a reader. Returns `None` if the value is not a `T`.
+fn encode_as<T: Serialize + DeserializeOwned>(reader: Reader, stored: Value) -> Option<Value> {
+    reader.to_value(&api::json::from_value::<T>(stored).ok()?).ok()
+}
+
 /// The callers' access to operations of all kinds. Wherever a method takes an id, a unique prefix is enough. Cheap to clone.
 #[derive(Clone)]
 pub struct OperationAccess {
@@ -63,23 +91,28 @@ impl OperationAccess {
         }
         let all = self.cluster.cached().operations;
         let selected = all.values().filter(|one| filter.matches(&one.view) && may_read(actor, one));
-        let mut views: Vec<_> = selected.filter_map(|one| self.operations.get(&one.view.id).ok()).collect();
+        let mut views: Vec<_> = selected
+            .filter_map(|one| self.operations.get(&one.view.id).ok())
+            .map(|view| redacted(actor.reader(), view))
+            .collect();
         views.order_by_key(|view| view.started);
         Ok(views)
     }
 
     pub fn get(&self, actor: &Actor, id: &str) -> Result<OperationView> {
-        self.operations.get(&self.full_id(actor, id)?)
+        Ok(redacted(actor.reader(), self.operations.get(&self.full_id(actor, id)?)?))
     }
 
     /// Waits until an operation has ended, and returns it.
     pub async fn wait(&self, actor: &Actor, id: &str) -> Result<OperationView> {
-        self.operations.wait(&self.full_id(actor, id)?).await
+        let view = self.operations.wait(&self.full_id(actor, id)?).await?;
+        Ok(redacted(actor.reader(), view))
     }
 
     /// Streams an operation now and after each change, until it has ended.
     pub fn follow(&self, actor: &Actor, id: &str) -> Result<impl Stream<Item = OperationView> + Send + use<>> {
-        Ok(self.operations.follow(&self.full_id(actor, id)?))
+        let reader = actor.reader();
+        Ok(self.operations.follow(&self.full_id(actor, id)?).map(move |view| redacted(reader, view)))
     }
 
     /// Cancels an operation, which is then undone in the background.
@@ -120,9 +153,9 @@ mod tests {
         operation::OperationResult,
     };
     use base::supervise::Scope;
-    use futures_util::StreamExt as _;
     use operation::{Context, Procedure, Start};
-    use serde::{Deserialize, Serialize};
+    use serde::Deserialize;
+    use serde_json::json;
     use std::time::Duration;
 
     #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -203,6 +236,28 @@ mod tests {
         restore.view.kind = OperationKind::DbRestore;
         assert!(may_read(&token("read"), &other) && may_read(&Actor::ROOT, &restore));
         assert!(!may_read(&token("read"), &restore));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_result_hides_what_its_type_declares() {
+        let scope = Scope::new();
+        let access = access(&scope).await;
+        let view = access.get(&Actor::ROOT, &start(&access, "container/web").await).unwrap();
+        let config = api::image::ImageConfig { env: vec!["KEY=hunter2".to_owned()], ..Default::default() };
+        let image = json!({"name": "kept", "digest": "sha256:aa", "size": 1, "config": config, "created": 1});
+        let upgrade = json!({"started": 1, "image": {"name": "db"}, "phase": "failed", "message": "kept\nhunter2"});
+        let outcome = Outcome { error: Some(Error::failed("kept").detail("hunter2")), ..Outcome::default() };
+        for (kind, value) in [
+            (OperationKind::Launch, json!({"images": [image]})),
+            (OperationKind::DbUpgrade, upgrade),
+            (OperationKind::Restore, json!([outcome])),
+        ] {
+            let result = Some(OperationResult { value: Some(value), ..OperationResult::default() });
+            let stored = OperationView { kind, result, ..view.clone() };
+            let shown = json!(redacted(Reader::RESTRICTED, stored.clone())).to_string();
+            assert!(shown.contains("kept") && !shown.contains("hunter2"), "{shown}");
+            assert_eq!(redacted(Actor::ROOT.reader(), stored.clone()), stored);
+        }
     }
 
     #[tokio::test(start_paused = true)]
