@@ -12,6 +12,7 @@ use super::{
 };
 use crate::{
     Name,
+    reader::content,
     spec::{ImageRef, PublishedPort},
 };
 use schemars::JsonSchema;
@@ -50,6 +51,7 @@ pub struct Lb {
     #[schemars(with = "Vec<String>")]
     pub backends: Vec<Backend>,
     /// For HAProxy: a path that backends must answer with 200 to 399. Default: they must accept a connection.
+    #[serde(serialize_with = "content::url")]
     pub check: Option<String>,
     /// For HAProxy: send the client's address to backends with version 2 of the PROXY protocol.
     pub proxy_protocol: bool,
@@ -287,6 +289,14 @@ impl Resource for Lb {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_check_with_a_query_is_hidden() {
+        for (path, shown) in [("/health", "/health"), ("/health?key=hunter2", "(hidden)")] {
+            let lb = Lb { check: Some(path.to_owned()), ..Lb::default() };
+            assert_eq!(crate::reader::Reader::RESTRICTED.to_value(&lb).unwrap()["check"], shown);
+        }
+    }
 
     #[test]
     fn settings_that_an_engine_lacks_are_refused() {

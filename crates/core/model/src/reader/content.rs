@@ -53,6 +53,27 @@ pub fn url<T: Serialize, S: Serializer>(field: &T, out: S) -> Result<S::Ok, S::E
     if CURRENT.get().values { user_text(field, out) } else { edited(Reader::TRUSTED.to_value(field), hide_url, out) }
 }
 
+/// Settings of LXC or of a database engine, as a map or a list of pairs. Those that hold a variable or a command line are
+/// [`sensitive`], and the others are [`user_text`].
+pub fn settings<T: Serialize, S: Serializer>(field: &T, out: S) -> Result<S::Ok, S::Error> {
+    if CURRENT.get().values {
+        return user_text(field, out);
+    }
+    let mut all = Reader::TRUSTED.to_value(field).map_err(S::Error::custom)?;
+    match &mut all {
+        Value::Object(map) => map.iter_mut().for_each(|(name, value)| hide_setting(name, value)),
+        Value::Array(pairs) => {
+            for pair in pairs.iter_mut().filter_map(Value::as_array_mut) {
+                if let [Value::String(name), value] = pair.as_mut_slice() {
+                    hide_setting(name, value);
+                }
+            }
+        }
+        other => edit_strings(other, hide),
+    }
+    user_text(&all, out)
+}
+
 /// Lines that a container has printed.
 pub fn log_lines<S: Serializer>(lines: &[String], out: S) -> Result<S::Ok, S::Error> {
     user_text(&if CURRENT.get().logs { lines } else { &[] }, out)
@@ -89,6 +110,14 @@ fn hide(text: &mut String) {
 
 fn hide_assigned(text: &mut String) {
     text.replace_range(text.find('=').map_or(0, |at| at + 1).., HIDDEN);
+}
+
+fn hide_setting(name: &str, value: &mut Value) {
+    if name.starts_with("lxc.environment") {
+        edit_strings(value, hide_assigned);
+    } else if name.starts_with("lxc.hook.") || name.ends_with("_command") {
+        edit_strings(value, hide);
+    }
 }
 
 fn hide_url(text: &mut String) {

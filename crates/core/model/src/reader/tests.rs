@@ -1,7 +1,10 @@
 //! Tests of what each reader receives.
 
 use super::*;
-use crate::{image::ImageConfig, spec::PodTemplate};
+use crate::{
+    image::ImageConfig,
+    spec::{PodTemplate, system::SystemRules},
+};
 use serde_json::json;
 
 fn shop() -> Reader {
@@ -47,6 +50,16 @@ fn only_roosts_own_labels_are_translated() {
     let labels = json!({"roost.commit": "0p000001--c", "note": "0p000001--c"});
     let config = ImageConfig { labels: crate::json::from_value(labels).unwrap(), ..ImageConfig::default() };
     assert_eq!(shop().to_value(&config).unwrap()["labels"], json!({"roost.commit": "c", "note": "0p000001--c"}));
+}
+
+#[test]
+fn only_variables_and_hooks_are_hidden_among_lxc_keys() {
+    let stored = json!([["lxc.environment", "KEY=password"], ["lxc.hook.start", "login password"], ["lxc.cap.drop", "mknod"]]);
+    let rules = SystemRules { lxc: crate::json::from_value(&stored).unwrap(), ..SystemRules::default() };
+    let hidden = json!([["lxc.environment", "KEY=(hidden)"], ["lxc.hook.start", HIDDEN], ["lxc.cap.drop", "mknod"]]);
+    assert_eq!(Reader::RESTRICTED.to_value(&rules).unwrap()["lxc"], hidden);
+    assert_eq!(shop().to_value(&rules).unwrap()["lxc"], stored);
+    assert_eq!(json!(rules)["lxc"], stored);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Settings that apply only to system containers: privileges, autostart order and raw LXC keys.
 
-use crate::{primitives::quantity::Span, spec::ContainerKind};
+use crate::{primitives::quantity::Span, reader::content, spec::ContainerKind};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -19,7 +19,7 @@ pub struct SystemRules {
     #[serde(default)]
     pub nesting: bool,
     /// Further lines of LXC's configuration, key and value, in order.
-    #[serde(default)]
+    #[serde(default, serialize_with = "content::settings")]
     pub lxc: Vec<(String, String)>,
     /// The start order when the server boots. Containers start one by one, lowest first. Those without an order start
     /// immediately, in parallel.

@@ -14,6 +14,7 @@ pub use model::path::DATABASE_DIR as DATA;
 use super::{Resource, Secret};
 use crate::{
     Name, Timestamp,
+    reader::content,
     spec::{ImageRef, PublishedPort},
 };
 use ipnet::Ipv4Net;
@@ -69,7 +70,7 @@ pub struct Db {
     #[serde(default)]
     pub stopped: bool,
     /// Engine settings by their lower-case names. The engine checks them before they are used.
-    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(default, skip_serializing_if = "is_default", serialize_with = "content::settings")]
     pub settings: Settings,
     /// The memory and CPU limits of the primary, and of the replica.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -205,6 +206,14 @@ impl Resource for Db {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_commands_are_hidden_among_the_settings() {
+        let settings = serde_json::json!({"archive_command": "copy --key hunter2", "work_mem": "8MB"});
+        let spec = serde_json::json!({"engine": "mysql", "server": "s1", "image": {"name": "a"}, "settings": settings});
+        let shown = crate::reader::Reader::RESTRICTED.to_value(&crate::json::from_value::<Db>(spec).unwrap()).unwrap();
+        assert_eq!(shown["settings"], serde_json::json!({"archive_command": "(hidden)", "work_mem": "8MB"}));
+    }
 
     #[test]
     fn names_with_sql_metacharacters_are_rejected() {

@@ -44,7 +44,7 @@ pub struct Upgrade {
     #[serde(default)]
     pub major: bool,
     /// Settings that the upgrade adds to preserve the old version's defaults.
-    #[serde(default, skip_serializing_if = "Settings::is_empty")]
+    #[serde(default, skip_serializing_if = "Settings::is_empty", serialize_with = "content::settings")]
     pub settings: Settings,
     /// The current step, or the reason for the failure. It may have several lines.
     #[serde(default, skip_serializing_if = "String::is_empty", serialize_with = "content::message_with_logs")]
@@ -96,7 +96,7 @@ pub struct Previous {
     /// The image before the upgrade.
     pub image: ImageRef,
     /// The settings before the upgrade.
-    #[serde(default, skip_serializing_if = "Settings::is_empty")]
+    #[serde(default, skip_serializing_if = "Settings::is_empty", serialize_with = "content::settings")]
     pub settings: Settings,
 }
 
