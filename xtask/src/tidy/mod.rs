@@ -1,5 +1,5 @@
 //! Checks the repository's rules: allowed imports, module cycles, size limits, banned code, undeclared files, licences,
-//! unscoped reads and outdated documents.
+//! unscoped reads, the encoding of responses and outdated documents.
 //!
 //! Each rule is a function from the [`workspace::Workspace`] to a list of [`finding::Finding`]s. The [`ratchet`] then filters out the
 //! known violations, whose list may only shrink.
@@ -13,6 +13,7 @@ mod imports;
 mod licences;
 mod modules;
 mod ratchet;
+mod responses;
 mod sizes;
 mod source;
 mod stats;
@@ -84,6 +85,9 @@ pub fn run(root: &Path, mode: Mode) -> Result<Report> {
     findings.extend(dependencies::check(&workspace));
     let allowed = std::fs::read_to_string(root.join(unscoped_reads::LIST)).unwrap_or_default();
     findings.extend(unscoped_reads::check(&workspace, &allowed));
+    let classes = std::fs::read_to_string(root.join(responses::fields::LIST)).unwrap_or_default();
+    findings.extend(responses::fields::check(&workspace, &classes));
+    findings.extend(responses::bypasses::check(&workspace));
     findings.extend(licences::check(root)?);
     let ratchet = Ratchet::read(root)?;
     let mut judged = match mode {

@@ -1,8 +1,8 @@
 //! Encodes a value as JSON for one reader, who may not be allowed to see all of it.
 //!
 //! A field declares what it holds with `#[serde(serialize_with = "…")]` and a function of [`content`]. That declaration applies in
-//! every response that embeds the field. A string without one is a name or one of Roost's own messages, so the stored names in it
-//! are translated. The store and the agents use plain `serde_json`, which ignores the declarations.
+//! every response that embeds the field. A string without one is shown with its stored names translated, and tidy requires an entry
+//! for it in `xtask/response-fields.txt`. The store and the agents use plain `serde_json`, which ignores the declarations.
 
 pub mod content;
 #[cfg(test)]
