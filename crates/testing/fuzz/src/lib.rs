@@ -1,5 +1,5 @@
 //! Fuzz targets for the parsers of untrusted input. Each target has a module with its properties and a binary that runs them.
-//! `make fuzz` runs all targets; see CONTRIBUTING.md.
+//! `make fuzz` runs all targets; see docs/design/fuzzing.md.
 //!
 //! *Invariant:* a property depends only on the input bytes, and panics when it is violated. Overflows, unbounded recursion, and
 //! use of more than 512 MiB or 10 seconds are detected by the build profile and by libFuzzer, so no property checks them.

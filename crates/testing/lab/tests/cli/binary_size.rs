@@ -1,5 +1,5 @@
 //! Keeps the binary from growing unnoticed. Each limit is about 3 % above the size that the compiler in use gave when it was set.
-//! Before you raise one, look for new copies of generic code, as CONTRIBUTING.md describes under "Compile time and size".
+//! Before you raise one, look for new copies of generic code, as docs/design/testing.md#the-size-of-the-binary describes.
 
 use std::{fs::File, os::unix::fs::FileExt as _};
 

@@ -1,5 +1,5 @@
-//! Runs the commands on each documentation page and checks the pages' links. `CONTRIBUTING.md` explains the markers that control
-//! which commands run.
+//! Runs the commands on each documentation page and checks the pages' links. `docs/design/documentation.md` explains the markers
+//! that control which commands run.
 
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
