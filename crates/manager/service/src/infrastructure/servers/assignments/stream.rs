@@ -22,7 +22,7 @@ const DEBOUNCE: Duration = Duration::from_millis(5);
 /// number. Every 100 servers add a second, so that repetitions do not add to a burst.
 const RESEND_UNACKNOWLEDGED: Duration = Duration::from_secs(3);
 /// The interval at which an acknowledged assignment is repeated. TCP keepalive detects a dead connection long before that
-/// (`wire::connection::tcp`).
+/// (`wire::transport::tcp`).
 const RESEND_ACKNOWLEDGED: Duration = Duration::from_secs(120);
 
 struct Session {
