@@ -13,6 +13,7 @@ pub mod object;
 pub mod operation;
 pub mod project;
 pub mod prune;
+pub mod readiness;
 pub mod rebalance;
 pub mod resource;
 pub mod stack;

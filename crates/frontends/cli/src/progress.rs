@@ -4,6 +4,7 @@ use api::{
     Error, Kind, Name, Result,
     image::ImageProgress,
     path,
+    readiness::{self, BLOCKED_GRACE, Goal, Progress, Verdict},
     report::{Health, Phase},
     view::InstanceState,
     view::{ContainerView, JobChange, JobView, PropagationStatus},
@@ -23,13 +24,25 @@ pub enum WaitState {
     Reached,
     /// The condition can no longer be met.
     Failed(Error),
-    /// The server is not reporting the object's state. If no update arrives within [`UNREACHABLE_GRACE`], the wait fails with
+    /// The server is not reporting the object's state. If no update arrives within [`BLOCKED_GRACE`], the wait fails with
     /// this error.
     Unreachable(Error),
 }
 
-/// How long to wait for an update from an unreachable server before failing. A busy server can also stop reporting briefly.
-const UNREACHABLE_GRACE: Duration = Duration::from_secs(5);
+impl WaitState {
+    /// Returns the state of a wait for a workload's readiness.
+    pub fn of(goal: Goal<'_>) -> Self {
+        match readiness::verdict(goal) {
+            Verdict::Ready(_) | Verdict::Warning(_) => Self::Reached,
+            Verdict::Pending(progress) | Verdict::Tolerated { progress, .. } => {
+                let Progress { done, total, text, .. } = progress;
+                Self::Pending { done, total, message: text }
+            }
+            Verdict::Blocked(error) => Self::Unreachable(error),
+            Verdict::Failed(error) => Self::Failed(error),
+        }
+    }
+}
 
 /// The delay before a progress line appears, so that it does not flicker for quick operations.
 const DISPLAY_DELAY: Duration = Duration::from_millis(300);
@@ -227,7 +240,7 @@ async fn watch_once<T: serde::de::DeserializeOwned>(
     let mut unheard = None;
     loop {
         let next = match unheard.take() {
-            Some(error) => match tokio::time::timeout(UNREACHABLE_GRACE, lines.next()).await {
+            Some(error) => match tokio::time::timeout(BLOCKED_GRACE, lines.next()).await {
                 Ok(next) => next,
                 Err(_) => return WatchOutcome::Finished(Err(error)),
             },
@@ -268,14 +281,6 @@ fn interrupted_error(name: &str) -> Error {
         .hint(format!("see: roost why {name}"))
 }
 
-/// Returns the wait state for a container whose server is unreachable. Its error explains that the change applies when the server
-/// is back.
-pub fn server_unreachable(view: &ContainerView) -> WaitState {
-    let server = view.server.as_ref().map_or_else(String::new, |server| format!(" {server}"));
-    let error = Error::unreachable(format!("server{server} does not answer: {} changes as soon as it does", view.name));
-    WaitState::Unreachable(error.hint("see: roost server list"))
-}
-
 /// How long a wait lasts before its status is printed, when standard error is not a terminal.
 const STATUS_NOTICE_DELAY: Duration = Duration::from_secs(10);
 
@@ -300,11 +305,7 @@ fn timeout_error(name: &str, timeout: Duration, last: String) -> Error {
 
 /// Evaluates whether a job has completed the requested change.
 pub fn job_state(view: &JobView, change: JobChange) -> WaitState {
-    match view.outcome(change) {
-        Some(Ok(())) => WaitState::Reached,
-        Some(Err(error)) => WaitState::Failed(error),
-        None => job_progress(view),
-    }
+    WaitState::of(Goal::Job(view, change))
 }
 
 /// Returns the progress of a change to a job, without judging whether it has ended.
@@ -315,27 +316,12 @@ pub fn job_progress(view: &JobView) -> WaitState {
 
 /// Evaluates whether a container has started successfully: it is running and healthy, or has exited with code 0.
 pub fn running_state(view: &ContainerView) -> WaitState {
-    match view.outcome() {
-        _ if view.is_server_lost() => server_unreachable(view),
-        Some(Ok(())) => WaitState::Reached,
-        Some(Err(error)) => WaitState::Failed(error),
-        None => WaitState::Pending { done: 0, total: 1, message: view.message.clone().unwrap_or_else(|| view.state.to_string()) },
-    }
-}
-
-/// Evaluates whether a container is running, regardless of its health check.
-pub fn running_ignoring_health(view: &ContainerView) -> WaitState {
-    let runs = view.phase == Some(Phase::Running) && !view.is_server_lost();
-    if runs { WaitState::Reached } else { running_state(view) }
+    WaitState::of(Goal::Healthy(view))
 }
 
 /// Evaluates whether a container has started, even if it has exited since.
 pub fn started_state(view: &ContainerView) -> WaitState {
-    match view.phase {
-        _ if view.is_server_lost() => server_unreachable(view),
-        Some(Phase::Running | Phase::Exited | Phase::BackOff) => WaitState::Reached,
-        _ => running_state(view),
-    }
+    WaitState::of(Goal::Started(view))
 }
 
 /// The maximum time to wait for a running container to become healthy. Waiting briefly lets the user's next request to the

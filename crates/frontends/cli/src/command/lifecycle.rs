@@ -10,6 +10,7 @@ use crate::{
 };
 use api::{
     Error, Kind, Name, Result, Span, path,
+    readiness::{self, Goal},
     report::Phase,
     view::{ChangeSummary, ContainerView},
 };
@@ -104,7 +105,7 @@ impl Action {
 
     fn expected_state_status(self, before: &ContainerView, view: &ContainerView) -> WaitState {
         match self {
-            _ if view.is_server_lost() => progress::server_unreachable(view),
+            _ if view.is_server_lost() => WaitState::Unreachable(readiness::server_unreachable(view)),
             // A report from before the start request describes the previous run, so keep waiting.
             Self::Start | Self::StartAttached if view.phase == Some(Phase::Exited) && view.started == before.started => {
                 in_progress("starting")
@@ -114,7 +115,7 @@ impl Action {
             {
                 in_progress("starting")
             }
-            Self::Unfreeze => progress::running_ignoring_health(view),
+            Self::Unfreeze => WaitState::of(Goal::Running(view)),
             Self::Restart if view.started == before.started && before.started.is_some() => in_progress("restarting"),
             // The container was frozen right after it started.
             Self::Start | Self::StartAttached | Self::Restart

@@ -3,6 +3,7 @@
 use crate::{output::message, resource};
 use api::{
     Error, Name, Result,
+    readiness::KEPT,
     resource::{Kind, RecordView, ResourceContainer},
     view::InstanceState,
 };
@@ -16,16 +17,15 @@ pub fn has_several_servers(view: &RecordView) -> bool {
 /// Fails if a running instance has not applied a change, or if no instance runs. Warns about the instances that will get the
 /// change later.
 pub fn confirm_change(view: &RecordView) -> Result<()> {
-    let kept = "the change is kept, and takes effect as soon as it can";
     let runs_somewhere = view.instances().any(|runs| runs.serves);
     let failed = view
         .instances()
         .find(|runs| runs.message.is_some() && runs.state != InstanceState::Unknown && (runs.serves || !runs_somewhere));
     if let Some(ResourceContainer { name, message: Some(why), .. }) = failed {
-        return Err(Error::failed(format!("{name}: {why}")).detail(kept).hint(format!("see: roost why {name}")));
+        return Err(Error::failed(format!("{name}: {why}")).detail(KEPT).hint(format!("see: roost why {name}")));
     }
     if view.instances().all(|runs| runs.state == InstanceState::Unknown) {
-        return Err(Error::unreachable(format!("no server of {} answers: {kept}", view.record.name)));
+        return Err(Error::unreachable(format!("no server of {} answers: {KEPT}", view.record.name)));
     }
     for ResourceContainer { name, state, .. } in view.instances().filter(|runs| !runs.serves) {
         let why = if *state == InstanceState::Unknown {

@@ -14,6 +14,7 @@ use api::{
     Error, Result,
     network::request_chain::Chain,
     path,
+    readiness::{Goal, KEPT},
     resource::{Kind, RecordView, ResourceContainer, Secret, Spec},
     stack::generated::{self, Generator},
     view::{ContainerView, InstanceState, PropagationStatus},
@@ -27,8 +28,6 @@ use wire::client::Client;
 pub const READY_TIMEOUT: Duration = Duration::from_secs(600);
 /// The maximum time to wait for a service's servers to apply a change. An agent gives a container's script 30 s to do so.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(90);
-/// What a user must know about a change that is stored but not in effect.
-const KEPT: &str = "the change is kept, and takes effect as soon as it can";
 /// The poll interval for state that cannot be watched.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -45,26 +44,11 @@ pub async fn generated_value(client: &Client, form: Generator) -> Result<String>
 /// Waits until all containers of a service are ready, and returns them.
 pub async fn wait_until_ready(client: &Client, ResourceRef { kind, name }: ResourceRef<'_>) -> Result<Vec<ResourceContainer>> {
     let watch = format!("{}?watch=true", resource::resource_path(kind, name));
+    let serves = |view: &RecordView| WaitState::of(Goal::Service(&view.runs));
     let (view, _) =
-        progress::wait_until(client, WaitOptions { name: name.as_str(), path: &watch, timeout: READY_TIMEOUT }, readiness)
-            .await?;
+        progress::wait_until(client, WaitOptions { name: name.as_str(), path: &watch, timeout: READY_TIMEOUT }, serves).await?;
     progress::wait_for_routes(client).await;
     Ok(view.map(|view| view.runs).unwrap_or_default())
-}
-
-/// Reports whether a service's containers are all ready, still starting, or have failed.
-pub fn readiness(view: &RecordView) -> WaitState {
-    let Some(ResourceContainer { name, state, message, .. }) = view.runs.iter().find(|runs| !runs.serves) else {
-        return WaitState::Reached;
-    };
-    match state {
-        InstanceState::Failed | InstanceState::BackOff | InstanceState::Unhealthy => {
-            let why = message.clone().unwrap_or_else(|| state.to_string());
-            WaitState::Failed(Error::not_placed(format!("{name} does not start: {why}")).hint(format!("see: roost logs {name}")))
-        }
-        InstanceState::Unknown => WaitState::Unreachable(Error::unreachable(format!("the server of {name} does not answer"))),
-        _ => WaitState::Pending { done: 0, total: 1, message: format!("{name} is starting") },
-    }
 }
 
 /// Waits until the live servers of a service have applied the stored spec, and returns the service as it is then. Before that, its

@@ -8,14 +8,14 @@ use crate::{
         operation_progress::{self, Watch},
     },
     command::vip,
-    managed_service,
     output::message,
     parser::flags::DryRunArgs,
-    progress::{self, WaitOptions},
+    progress::{self, WaitOptions, WaitState},
     resource::{self, ResourceRef},
 };
 use api::{
     Error, Name, Result,
+    readiness::Goal,
     resource::{RecordView, Resource, Vip, Webserver},
     view::{ChangeSummary, ContainerView, InstanceState, ProxyMoveRequest},
 };
@@ -103,15 +103,12 @@ pub async fn set_vip<S: MultiServerSpec>(
 /// lost.
 pub async fn wait_until_ready(client: &Client, which: ResourceRef<'_>, servers: &[Name]) -> Result<RecordView> {
     let standing = |view: &RecordView| {
-        let mut view = view.clone();
-        view.runs.retain(|runs| servers.is_empty() || runs.server.as_ref().is_some_and(|server| servers.contains(server)));
-        if view.runs.iter().any(|runs| runs.state != InstanceState::Unknown) {
-            view.runs.retain(|runs| runs.state != InstanceState::Unknown);
+        let mut runs = view.runs.clone();
+        runs.retain(|one| servers.is_empty() || one.server.as_ref().is_some_and(|server| servers.contains(server)));
+        if runs.is_empty() && !view.record.spec.instance_servers().is_empty() {
+            return WaitState::Failed(Error::not_found(format!("{} is not in the cluster", join_cell(servers))));
         }
-        if view.runs.is_empty() && !view.record.spec.instance_servers().is_empty() {
-            return progress::WaitState::Failed(Error::not_found(format!("{} is not in the cluster", join_cell(servers))));
-        }
-        managed_service::readiness(&view)
+        WaitState::of(Goal::Proxy(&runs))
     };
     let watch = format!("{}?watch=true", resource::resource_path(which.kind, which.name));
     let (view, _) =

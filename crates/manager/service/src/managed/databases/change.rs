@@ -4,16 +4,14 @@
 //! that operation, so a rollback returns to settings from before all of them, and all of their clients learn of it. The verdict and
 //! the rollback are one commit, which requires the settings to be those that were judged.
 
-use super::{
-    Databases, Restart, db_ref, find_db,
-    readiness::{InstanceRef, KEPT, Needed},
-};
+use super::{Databases, Restart, db_ref, find_db, readiness::InstanceRef};
 use crate::state::{records, view};
 use admit::Actor;
 use api::{
     ClusterState, Error, Kind, Name, Result,
     cluster::event::EventReason,
     operation::{OperationKind, OperationProgress, OperationResult, OperationState},
+    readiness::{KEPT, Needed},
     resource::{
         Db, Record,
         db::{Limits, Settings, TlsMode, settings::TABLE_NAME_CASE},

@@ -3,16 +3,14 @@
 //! The database is dropped in the engine before it leaves the spec. If the engine refuses, the database is therefore still listed,
 //! and the request can be repeated.
 
-use super::{
-    Databases, choose_database, db_ref,
-    readiness::{InstanceRef, Needed},
-};
+use super::{Databases, choose_database, db_ref, readiness::InstanceRef};
 use crate::state::records;
 use admit::{Actor, access::Protected};
 use api::{
     Error, Name, Result,
     cluster::event::EventReason,
     operation::{OperationKind, OperationResult},
+    readiness::Needed,
     view::ChangeSummary,
 };
 use operation::{Context, Procedure, Start};

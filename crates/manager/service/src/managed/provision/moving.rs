@@ -15,8 +15,9 @@ use api::{
     cluster::server::Liveness,
     object::ObjectRef,
     operation::{OperationKind, OperationProgress, OperationResult},
-    resource::{Kind, Record, ResourceContainer, Spec},
-    view::{ChangeSummary, InstanceState},
+    readiness::{self, Goal, Verdict},
+    resource::{Kind, Record, Spec},
+    view::ChangeSummary,
 };
 use cluster::Transaction;
 use operation::{Context, Procedure, Start};
@@ -117,23 +118,13 @@ fn is_ready(state: &ClusterState, data: &Data) -> Result<bool> {
     let record = data.record(state)?;
     let mut runs = view::record_containers(state, &record);
     runs.retain(|one| data.to.is_empty() || one.server.as_ref().is_none_or(|server| data.to.contains(server)));
-    if runs.iter().any(|one| one.state != InstanceState::Unknown) {
-        runs.retain(|one| one.state != InstanceState::Unknown);
-    }
     if runs.is_empty() && !record.spec.instance_servers().is_empty() {
         return Err(Error::not_found(format!("{} is not in the cluster", listed(&data.to))));
     }
-    for ResourceContainer { name, state, message, .. } in runs.iter().filter(|one| !one.serves) {
-        match state {
-            InstanceState::Failed | InstanceState::BackOff | InstanceState::Unhealthy => {
-                let why = message.clone().unwrap_or_else(|| state.to_string());
-                return Err(Error::not_placed(format!("{name} does not start: {why}")));
-            }
-            InstanceState::Unknown => return Err(Error::unreachable(format!("the server of {name} does not answer"))),
-            _ => {}
-        }
+    match readiness::verdict(Goal::MovedProxy(&runs)) {
+        Verdict::Failed(error) => Err(error),
+        verdict => Ok(verdict.is_ready()),
     }
-    Ok(runs.iter().all(|one| one.serves))
 }
 
 impl Provisioner {
