@@ -5,6 +5,7 @@
 use super::{
     References, ServiceSpec, container, files, given, invalid_choice, networks, placement,
     spec::{Labels, Mode, Replicated, ReplicatedJob, RestartPolicy, TaskSpec, UpdateConfig, nanos, span},
+    values::restart_policy,
 };
 use crate::identifier::SERVICE_LABEL;
 use api::{
@@ -192,12 +193,9 @@ pub fn describe_restart(job: &JobDefinition, main: &ContainerTemplate) -> Restar
 }
 
 fn set_restart(job: &mut JobDefinition, policy: &RestartPolicy) -> Result<()> {
-    let mut restart = match policy.condition.as_str() {
-        "" | "any" => Restart::Always,
-        "on-failure" => Restart::OnFailure,
-        "none" => Restart::No,
-        other => return Err(invalid_choice("RestartPolicy.Condition", other, "any, on-failure or none")),
-    };
+    let condition = if policy.condition.is_empty() { "any" } else { policy.condition.as_str() };
+    let invalid = || invalid_choice("RestartPolicy.Condition", condition, "any, on-failure or none");
+    let mut restart = restart_policy(condition).ok_or_else(invalid)?;
     let (attempts, pause) = (policy.max_attempts.filter(|most| *most > 0), policy.delay.and_then(span));
     if let Some(task) = &mut job.task {
         task.retries = if restart == Restart::No { 0 } else { attempts.unwrap_or(TaskRules::UNLIMITED) };

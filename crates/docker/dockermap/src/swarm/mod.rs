@@ -13,6 +13,7 @@ mod spelling;
 pub mod task;
 #[cfg(test)]
 mod tests;
+pub mod values;
 
 pub use service::{Change, Service};
 pub use spec::{FileSpec, NodeSpec, ServiceSpec};

@@ -3,6 +3,7 @@
 use super::{
     given, invalid_choice,
     spec::{Placement, Preference, Spread},
+    values::{Constraint, label_key},
 };
 use crate::identifier;
 use api::{
@@ -22,8 +23,7 @@ fn subject_of(label: &str) -> String {
 }
 
 fn label_of(subject: &str) -> Option<&str> {
-    let own = subject.strip_prefix("node.labels.").or_else(|| subject.strip_prefix("engine.labels."));
-    own.or_else(|| SUBJECTS.iter().find(|row| row.0.eq_ignore_ascii_case(subject)).map(|row| row.1))
+    label_key(subject).or_else(|| SUBJECTS.iter().find(|row| row.0.eq_ignore_ascii_case(subject)).map(|row| row.1))
 }
 
 /// Returns the constraint that equals a requirement, if Swarm can express it.
@@ -91,8 +91,7 @@ pub fn constrain(rules: &mut PlacementRules, constraints: &[String], servers: &[
 fn parse(text: &str, servers: &[Name]) -> Result<LabelRequirement> {
     let subjects = "== or != with node.id, node.hostname, node.role, node.platform.os, node.platform.arch or node.labels.KEY";
     let invalid = || invalid_choice("a constraint", text, subjects);
-    let (subject, value) = text.split_once("==").or_else(|| text.split_once("!=")).ok_or_else(invalid)?;
-    let (subject, value, is_equal) = (subject.trim(), value.trim(), text.contains("=="));
+    let Constraint { subject, is_equal, value } = Constraint::parse(text).ok_or_else(invalid)?;
     let (key, value) = match (subject, value) {
         ("node.role", "manager" | "worker") => {
             let operator = if (value == "manager") == is_equal { LabelOperator::Exists } else { LabelOperator::Absent };

@@ -1,7 +1,11 @@
 //! Translates the values of Swarm's flags whose syntax or meaning differs from Roost's. Performs no I/O.
 
 use super::line::flag;
-use api::{Error, Result, spec::JobSpec};
+use api::{
+    Error, Result,
+    spec::{JobSpec, Restart},
+};
+use dockermap::swarm::values::{Constraint, label_key, restart_policy};
 
 /// Translates a port in the short or the long syntax.
 pub fn publish(text: &str) -> Result<String> {
@@ -32,8 +36,9 @@ pub fn short_port(text: &str) -> Result<String> {
 
 /// Translates a placement constraint. Returns `None` for one that every server meets.
 pub fn constraint(text: &str) -> Result<Option<String>> {
-    let (subject, value) = text.split_once("==").map(|(subject, value)| (subject.trim(), value.trim())).unwrap_or_default();
-    match (subject, subject.strip_prefix("node.labels.").or_else(|| subject.strip_prefix("engine.labels."))) {
+    let equality = Constraint::parse(text).filter(|one| one.is_equal);
+    let (subject, value) = equality.map(|one| (one.subject, one.value)).unwrap_or_default();
+    match (subject, label_key(subject)) {
         (_, Some(key)) => Ok(Some(format!("--require={key}={value}"))),
         ("node.hostname" | "node.id", _) => Ok(Some(flag("on", value))),
         ("node.platform.os", _) if value == "linux" => Ok(None),
@@ -68,11 +73,11 @@ pub fn entrypoint(text: &str) -> Result<String> {
 }
 
 pub fn restart_condition(text: &str) -> Result<String> {
-    match text {
-        "any" => Ok(flag("restart", "always")),
-        "on-failure" => Ok(flag("restart", text)),
-        "none" => Ok(flag("restart", "no")),
-        _ => Err(Error::usage(format!("{text:?} is not a restart condition: use any, on-failure or none"))),
+    match restart_policy(text) {
+        Some(Restart::Always) => Ok(flag("restart", "always")),
+        Some(Restart::OnFailure) => Ok(flag("restart", "on-failure")),
+        Some(Restart::No) => Ok(flag("restart", "no")),
+        None => Err(Error::usage(format!("{text:?} is not a restart condition: use any, on-failure or none"))),
     }
 }
 
