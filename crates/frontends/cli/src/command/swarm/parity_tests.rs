@@ -7,7 +7,7 @@ use crate::{
     parser::lazy_subcommands::Deferred,
 };
 use api::{
-    Bytes, Span,
+    Bytes, Result, Span,
     spec::{JobDefinition, Strategy, TaskRules},
 };
 use dockermap::{
@@ -30,12 +30,17 @@ fn from_flags(arguments: &str) -> JobDefinition {
     JobDefinition { count: add.count.map(|count| u32::try_from(count).unwrap()), ..definition }
 }
 
-/// Returns the job that the Engine API requests for a spec with these fields, without the settings that it adds to every service.
-fn from_spec(json_fields: &str) -> JobDefinition {
+/// Returns the Engine API's change for a new service whose spec has these fields.
+fn create(json_fields: &str) -> Result<Change> {
     let body = [r#"{"Name": "web", "#, json_fields, "}"].concat();
     let spec = fields::decode::<ServiceSpec>(body.as_bytes(), ServiceSpec::FIELDS).unwrap().strict().unwrap();
     let references = References { networks: Directory::default(), files: Vec::new(), servers: Vec::new() };
-    let mut job = Change::create(spec, &references).unwrap().definition;
+    Change::create(spec, &references)
+}
+
+/// Returns the job that the Engine API requests for a spec with these fields, without the settings that it adds to every service.
+fn from_spec(json_fields: &str) -> JobDefinition {
+    let mut job = create(json_fields).unwrap().definition;
     assert_eq!(job.template.labels.remove(SERVICE_LABEL).as_deref(), Some("web"));
     assert_eq!(job.template.stack.take().unwrap().name.as_str(), "swarm");
     assert_eq!(std::mem::take(&mut job.placement.strategy), Strategy::Spread);
@@ -101,4 +106,37 @@ fn a_job_mode_has_other_defaults_from_flags_than_from_a_spec() {
     assert_eq!(rules(from_flags("--mode replicated-job a/b")), Some((3, None, false)));
     let spec = r#""Mode": {"ReplicatedJob": {}}, "TaskTemplate": {"ContainerSpec": {"Image": "a/b"}}"#;
     assert_eq!(rules(from_spec(spec)), Some((TaskRules::UNLIMITED, Some(1), true)));
+}
+
+#[test]
+fn zero_attempts_are_a_limit_only_from_flags() {
+    let retries = |job: JobDefinition| job.task.map(|task| task.retries);
+    assert_eq!(retries(from_flags("--mode replicated-job --restart-max-attempts 0 a/b")), Some(0));
+    let spec = r#""Mode": {"ReplicatedJob": {}},
+        "TaskTemplate": {"ContainerSpec": {"Image": "a/b"}, "RestartPolicy": {"MaxAttempts": 0}}"#;
+    assert_eq!(retries(from_spec(spec)), Some(TaskRules::UNLIMITED));
+}
+
+#[test]
+fn two_host_names_are_alternatives_only_from_flags() {
+    let counts = |job: JobDefinition| (job.placement.servers.len(), job.placement.selectors.len());
+    assert_eq!(counts(from_flags("--constraint node.hostname==s1 --constraint node.hostname==s2 a/b")), (2, 0));
+    let spec = r#""TaskTemplate": {
+        "ContainerSpec": {"Image": "a/b"}, "Placement": {"Constraints": ["node.hostname==s1", "node.hostname==s2"]}
+    }"#;
+    assert_eq!(counts(from_spec(spec)), (1, 1));
+}
+
+#[test]
+fn braces_that_are_no_placeholder_are_accepted_only_from_flags() {
+    assert_eq!(from_flags("-e A={{x}} a/b").template.containers[0].env["A"], "{{x}}");
+    assert!(create(r#""TaskTemplate": {"ContainerSpec": {"Image": "a/b", "Env": ["A={{x}}"]}}"#).is_err());
+}
+
+#[test]
+fn flags_keep_the_settings_that_a_spec_has_no_field_for() {
+    let job = from_flags("--mode global-job --max-concurrent 2 -p 192.0.2.7:8080:80 --network name=blue,ip=10.9.0.5 a/b");
+    assert_eq!(job.task.unwrap().parallelism, Some(2));
+    assert!(job.template.publish[0].address.is_some());
+    assert!(job.template.attachments[0].address.is_some());
 }
