@@ -1,6 +1,6 @@
 //! The manager's diagnosis of a job, and the explanations of `roost why`.
 
-use super::{JobView, Problem};
+use super::{JobView, ProblemKind};
 use crate::reader::{Reader, content};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -12,7 +12,7 @@ pub struct JobDiagnosis {
     pub state: JobState,
     /// The most serious problem, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub problem: Option<Problem>,
+    pub problem: Option<ProblemKind>,
     /// The number of slots with an instance of any revision that is ready, and has recovered from its failures.
     pub healthy: u32,
 }

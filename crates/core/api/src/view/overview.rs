@@ -1,6 +1,6 @@
 //! Summaries of the cluster whose size does not depend on the cluster's.
 
-use super::{Explanation, InstanceDiagnosis, InstanceState, Problem, ServerView};
+use super::{Explanation, InstanceDiagnosis, InstanceState, ProblemKind, ServerView};
 use crate::{Name, report::InstanceStats};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -55,7 +55,7 @@ pub struct WorkloadProblem {
     /// Whether the job has an earlier revision that did not fail.
     pub can_roll_back: bool,
     /// What is wrong.
-    pub kind: Problem,
+    pub kind: ProblemKind,
     /// The explanation, with its first facts.
     pub why: Explanation,
 }

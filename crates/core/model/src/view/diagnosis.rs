@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[schemars(rename = "WorkloadProblemKind")]
-pub enum Problem {
+pub enum ProblemKind {
     /// An instance crashes or fails its checks, or a task has failed.
     Failing,
     /// An instance has no working server.
@@ -26,7 +26,7 @@ pub struct InstanceDiagnosis {
     pub state: InstanceState,
     /// What is wrong, if anything.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub problem: Option<Problem>,
+    pub problem: Option<ProblemKind>,
 }
 
 impl InstanceDiagnosis {

@@ -8,7 +8,7 @@ mod instance_state;
 mod start_outcome;
 
 pub use change::{ChangeSummary, ChangeWarning, SummaryLine};
-pub use diagnosis::{InstanceDiagnosis, Problem};
+pub use diagnosis::{InstanceDiagnosis, ProblemKind};
 pub use hello::{Hello, HelloResponse};
 pub use image::{
     ArchiveFormat, BootstrapRequest, CloneRequest, CommitOrder, CommitRequest, Login, LoginRequest, Pruned, PullRequest,

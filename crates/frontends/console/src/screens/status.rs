@@ -3,12 +3,12 @@
 use api::{
     network::request_chain::Link,
     resource::RecordView,
-    view::{InstanceDiagnosis, InstanceState, JobDiagnosis, JobState, Problem},
+    view::{InstanceDiagnosis, InstanceState, JobDiagnosis, JobState, ProblemKind},
 };
 use web::{Text, Tone};
 
-pub const fn problem_tone(problem: Problem) -> Tone {
-    if matches!(problem, Problem::Failing) { Tone::Bad } else { Tone::Warning }
+pub const fn problem_tone(problem: ProblemKind) -> Tone {
+    if matches!(problem, ProblemKind::Failing) { Tone::Bad } else { Tone::Warning }
 }
 
 pub fn instance_tone(diagnosis: InstanceDiagnosis) -> Tone {

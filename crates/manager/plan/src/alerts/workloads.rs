@@ -10,7 +10,7 @@ use api::{
     project::{Project, ProjectId},
     report::InstanceReport,
     spec::{ContainerSpec, JobSpec},
-    view::{InstanceState, JobState, Problem},
+    view::{InstanceState, JobState, ProblemKind},
 };
 
 /// A container that is not restarted counts as a service once it has run for this long.
@@ -35,10 +35,10 @@ fn job(inputs: &Inputs<'_>, spec: &JobSpec, found: &mut Detection) {
         }
         // The command that starts a single task reports its failure.
         _ if spec.is_task() => {}
-        Some(Problem::Failing) => {
+        Some(ProblemKind::Failing) => {
             found.symptoms.insert(key(Condition::CrashLoop), explained(format!("job {name} keeps failing"), name));
         }
-        Some(Problem::Unplaced | Problem::Blocked) => {
+        Some(ProblemKind::Unplaced | ProblemKind::Blocked) => {
             if let Some(server) = lost_server_of(inputs, name, name.project()) {
                 let (wanted, _) = diagnosis::slot_counts(inputs.state, spec);
                 let effect = format!("job {name} has {} of {wanted} instances", diagnosis.healthy);
@@ -46,7 +46,7 @@ fn job(inputs: &Inputs<'_>, spec: &JobSpec, found: &mut Detection) {
             }
             found.unknown.insert(key(Condition::CrashLoop));
         }
-        Some(Problem::RolledBack) | None => {}
+        Some(ProblemKind::RolledBack) | None => {}
     }
 }
 
@@ -62,7 +62,7 @@ fn container(inputs: &Inputs<'_>, spec: &ContainerSpec, found: &mut Detection) {
     let ran_once = matches!(finding.reported, InstanceState::Exited | InstanceState::Failed)
         && finding.report.is_none_or(|report| report.restarts == 0 && (has_terminal || is_brief(report)))
         && !inputs.state.owners.contains_key(name);
-    if problem == Problem::Failing {
+    if problem == ProblemKind::Failing {
         found.symptoms.extend((!ran_once).then(|| (key, explained(format!("container {name} keeps failing"), name))));
     } else if let Some(server) = lost_server_of(inputs, name, name.project()) {
         found.symptoms.entry(server).or_default().consequences.push(format!("container {name} is unreachable"));

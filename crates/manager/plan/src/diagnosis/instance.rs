@@ -8,7 +8,7 @@ use api::{
     plan::{JobPlan, Placement, RolloutState, Wanted},
     report::{ContainerReport, InstanceReport, Phase},
     spec::{ContainerSpec, JobSpec, Power},
-    view::{InstanceDiagnosis, InstanceState as State, Problem},
+    view::{InstanceDiagnosis, InstanceState as State, ProblemKind},
 };
 use std::collections::HashMap;
 
@@ -80,7 +80,7 @@ pub fn of_container<'a>(state: &'a ClusterState, spec: &ContainerSpec, now: Time
         let mut found = Finding::in_state(if spec.power == Power::Off { State::Stopped } else { State::Waiting });
         if spec.power != Power::Off && plan.is_some_and(|plan| !plan.waiting.is_empty()) {
             let is_blocked = start_order::unmet_dependency(&ClusterView::new(state, now), &spec.template).is_some();
-            found.diagnosis.problem = Some(if is_blocked { Problem::Blocked } else { Problem::Unplaced });
+            found.diagnosis.problem = Some(if is_blocked { ProblemKind::Blocked } else { ProblemKind::Unplaced });
         }
         return found;
     };
@@ -89,7 +89,7 @@ pub fn of_container<'a>(state: &'a ClusterState, spec: &ContainerSpec, now: Time
     let awaits_restart = found.report.and_then(|report| report.asked).is_some_and(|asked| asked < spec.restarts);
     match (spec.power, found.report.map(|report| report.phase)) {
         // A standalone container stays on its server, so making room elsewhere would not help.
-        _ if found.reported == State::Unknown => found.diagnosis.problem = found.is_expected.then_some(Problem::Blocked),
+        _ if found.reported == State::Unknown => found.diagnosis.problem = found.is_expected.then_some(ProblemKind::Blocked),
         (Power::On, Some(Phase::Exited | Phase::Failed | Phase::BackOff)) if awaits_restart => {
             found = Finding::before_start();
         }
@@ -150,13 +150,13 @@ fn diagnose(Observed { placement, liveness, report }: Observed<'_>, expectation:
         State::Stopping | State::Exited | State::Failed
             if placement.wanted == Wanted::Stop && expectation == Expectation::Recover =>
         {
-            (State::Failed, Some(Problem::Failing))
+            (State::Failed, Some(ProblemKind::Failing))
         }
         _ if !is_expected => (reported, None),
-        State::Unhealthy | State::BackOff | State::Failed | State::Exited => (reported, Some(Problem::Failing)),
-        State::Unknown => (reported, Some(Problem::Unplaced)),
-        _ if is_recovering => (State::Recovering, Some(Problem::Failing)),
-        State::Pending if is_held() => (reported, Some(Problem::Blocked)),
+        State::Unhealthy | State::BackOff | State::Failed | State::Exited => (reported, Some(ProblemKind::Failing)),
+        State::Unknown => (reported, Some(ProblemKind::Unplaced)),
+        _ if is_recovering => (State::Recovering, Some(ProblemKind::Failing)),
+        State::Pending if is_held() => (reported, Some(ProblemKind::Blocked)),
         State::Running if ready.is_none() => (State::Starting, None),
         _ => (reported, None),
     };

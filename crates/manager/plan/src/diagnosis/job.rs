@@ -13,7 +13,7 @@ use api::{
     ClusterState, Name, Timestamp,
     plan::{JobPlan, Placement, RolloutState},
     spec::JobSpec,
-    view::{JobDiagnosis, JobState, Problem},
+    view::{JobDiagnosis, JobState, ProblemKind},
 };
 use std::collections::BTreeSet;
 
@@ -76,15 +76,15 @@ fn conclude<'a>(
         _ if spec.schedule.is_some() => JobState::Scheduled,
         (Some(RolloutState::Running), _) if !spec.paused => JobState::Upgrading,
         (Some(RolloutState::RollingBack), _) => JobState::RollingBack,
-        (_, Some(Problem::Failing)) => JobState::Failing,
+        (_, Some(ProblemKind::Failing)) => JobState::Failing,
         (Some(RolloutState::Running), _) => JobState::Paused,
-        (_, Some(Problem::Unplaced | Problem::Blocked)) => JobState::Waiting,
-        (_, Some(Problem::RolledBack)) => JobState::RolledBack,
+        (_, Some(ProblemKind::Unplaced | ProblemKind::Blocked)) => JobState::Waiting,
+        (_, Some(ProblemKind::RolledBack)) => JobState::RolledBack,
         _ if completed > 0 && completed == wanted => JobState::Completed,
         _ if !spec.is_task() && healthy + completed < wanted => JobState::Starting,
         _ => JobState::Running,
     };
-    let problem = if matches!(shown, JobState::Failed | JobState::RunFailed) { Some(Problem::Failing) } else { problem };
+    let problem = if matches!(shown, JobState::Failed | JobState::RunFailed) { Some(ProblemKind::Failing) } else { problem };
     JobDiagnosis { state: shown, problem: problem.filter(|_| !spec.stopped), healthy }
 }
 
@@ -105,15 +105,15 @@ fn rollout_state(spec: &JobSpec, plan: &JobPlan) -> Option<RolloutState> {
     plan.rollout.as_ref().filter(|rollout| rollout.to == spec.revision).map(|rollout| rollout.state)
 }
 
-fn plan_problem(spec: &JobSpec, plan: &JobPlan) -> Option<Problem> {
+fn plan_problem(spec: &JobSpec, plan: &JobPlan) -> Option<ProblemKind> {
     if plan.waiting.iter().any(|slot| slot.paused) {
-        Some(Problem::Failing)
+        Some(ProblemKind::Failing)
     } else if plan.waiting.iter().any(|slot| slot.is_unplaced()) {
-        Some(Problem::Unplaced)
+        Some(ProblemKind::Unplaced)
     } else if matches!(rollout_state(spec, plan), Some(RolloutState::RollingBack | RolloutState::RolledBack)) {
-        Some(Problem::RolledBack)
+        Some(ProblemKind::RolledBack)
     } else {
-        (plan.hold.is_some() || !plan.waiting.is_empty()).then_some(Problem::Blocked)
+        (plan.hold.is_some() || !plan.waiting.is_empty()).then_some(ProblemKind::Blocked)
     }
 }
 

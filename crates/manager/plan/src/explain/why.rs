@@ -22,7 +22,7 @@ use api::{
     plan::{JobPlan, Placement, RolloutState, Wanted},
     report::{InstanceReport, Phase, describe_exit_code},
     spec::{ContainerSpec, JobSpec, StartDependency},
-    view::{Explanation, InstanceState, Problem},
+    view::{Explanation, InstanceState, ProblemKind},
 };
 use std::net::Ipv4Addr;
 
@@ -295,7 +295,7 @@ fn explain_job(view: &ClusterView<'_>, spec: &JobSpec) -> Explanation {
     let placeless = plan.waiting.iter().find(|waiting| waiting.after.is_none() && !waiting.paused);
     let fix = placeless.and_then(|waiting| placement_failure(view, Job { spec, plan: &plan }, waiting.slot).fix);
     let answer = match found.problem {
-        Some(Problem::Failing) => format!("{name} is failing: {healthy} of {count} instances work, on revision {revision}"),
+        Some(ProblemKind::Failing) => format!("{name} is failing: {healthy} of {count} instances work, on revision {revision}"),
         _ => format!("{name} has {healthy} of {count} instances healthy, on revision {revision}"),
     };
     let mut outputs = unhealthy.iter().filter_map(|(_, found)| Some(found.report?.last_lines.clone()));

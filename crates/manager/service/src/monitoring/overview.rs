@@ -9,7 +9,7 @@ use api::{
     project::ProjectScope,
     report::Report,
     view::{
-        InstanceDiagnosis, InstanceState, Problem,
+        InstanceDiagnosis, InstanceState, ProblemKind,
         overview::{InstanceSummary, Overview, OverviewQuery, PAGE_ROWS, ServerOverview, WorkloadProblem},
     },
 };
@@ -55,7 +55,7 @@ impl<'a> Survey<'a> {
     fn count(&mut self, owner: Owner<'a>, placement: &'a Placement, Finding { diagnosis, is_expected, .. }: Finding<'_>) {
         let Some(tally) = self.servers.get_mut(&placement.server) else { return };
         self.expected += usize::from(is_expected);
-        let group = if diagnosis.problem == Some(Problem::Failing) { 0 } else { 1 + usize::from(diagnosis.is_healthy()) };
+        let group = if diagnosis.problem == Some(ProblemKind::Failing) { 0 } else { 1 + usize::from(diagnosis.is_healthy()) };
         tally.counts[group] += 1;
         if tally.first[group].len() < self.listed_per_server {
             tally.first[group].push((owner, placement, diagnosis));
@@ -63,7 +63,7 @@ impl<'a> Survey<'a> {
     }
 
     /// Counts the caller's instances, and returns the workloads that have problems, most serious first.
-    fn count_all(&mut self, state: &'a ClusterState, actor: &Actor) -> Vec<(Problem, &'a Name)> {
+    fn count_all(&mut self, state: &'a ClusterState, actor: &Actor) -> Vec<(ProblemKind, &'a Name)> {
         let (mut problems, now) = (Vec::new(), cluster::clock::now());
         for (name, plan) in actor.scope.entries(&state.job_plans) {
             self.expected += plan.waiting.iter().filter(|slot| slot.paused).count();
@@ -92,7 +92,7 @@ fn summary(owner: Owner<'_>, placement: &Placement, diagnosis: InstanceDiagnosis
     InstanceSummary { name: owner.instance_name(placement), state, diagnosis: Some(diagnosis) }
 }
 
-fn count_by_project(state: &ClusterState, problems: &[(Problem, &Name)]) -> BTreeMap<String, usize> {
+fn count_by_project(state: &ClusterState, problems: &[(ProblemKind, &Name)]) -> BTreeMap<String, usize> {
     let mut counts = BTreeMap::new();
     for project in problems.iter().filter_map(|(_, name)| state.projects.name_of(name.project())) {
         *counts.entry(project.to_owned()).or_default() += 1;
@@ -165,7 +165,7 @@ mod tests {
         let (plan, mut survey) = (JobPlan { failures, ..JobPlan::default() }, Survey::new(&state, false));
         let task = Some(api::plan::TaskStatus { ended: Some(Timestamp(1)), ..Default::default() });
         let idle = JobPlan { task, ..JobPlan::default() };
-        for (plan, problem) in [(plan, Some(Problem::Failing)), (JobPlan::default(), None), (idle, None)] {
+        for (plan, problem) in [(plan, Some(ProblemKind::Failing)), (JobPlan::default(), None), (idle, None)] {
             let found = diagnosis::of_instance(&state, &plan, one, Timestamp(1));
             assert_eq!(found.diagnosis.problem, problem);
             survey.count(owner, one, found);

@@ -13,7 +13,7 @@ use api::{
     Result,
     object::ObjectKind,
     plan::RolloutState,
-    view::{JobView, Problem, RunState, RunView},
+    view::{JobView, ProblemKind, RunState, RunView},
 };
 use web::{Block, Button, Link, Notice, Page, Table, Text, Tone};
 
@@ -71,7 +71,7 @@ pub async fn show(cx: &Context) -> Result<Page> {
     page.parents.push(Link::new("Jobs", cx.href("/jobs", &[])));
     page.emphasise(&main_actions(&job));
     // The rollout's own section explains a rollback.
-    let is_rollback = job.diagnosed().problem == Some(Problem::RolledBack);
+    let is_rollback = job.diagnosed().problem == Some(ProblemKind::RolledBack);
     page.add("Problems", if is_rollback { Vec::new() } else { Vec::from_iter(workload_parts::why(cx, tone, name).await) });
     page.add("Rollout", rollout(&job));
     let mut facts = workload_parts::template_facts(active_template(&job));
@@ -101,8 +101,8 @@ pub async fn show(cx: &Context) -> Result<Page> {
 fn main_actions(job: &JobView) -> Vec<&'static str> {
     match job.diagnosed().problem {
         _ if job.spec.stopped || job.spec.paused => Vec::new(),
-        Some(Problem::Failing) => vec![actions::ROLLBACK.label, "Logs"],
-        Some(Problem::RolledBack) => vec![actions::UPGRADE.label],
+        Some(ProblemKind::Failing) => vec![actions::ROLLBACK.label, "Logs"],
+        Some(ProblemKind::RolledBack) => vec![actions::UPGRADE.label],
         _ => vec![actions::PAUSE.label],
     }
 }

@@ -12,7 +12,7 @@ use crate::screens::{
 use api::{
     Result,
     view::{
-        Problem,
+        ProblemKind,
         overview::{Overview, PAGE_ROWS, WorkloadProblem},
     },
 };
@@ -102,15 +102,15 @@ fn status(overview: &Overview, is_serious: bool, problems: usize, sees_everythin
 fn problem(cx: &Context, problem: &WorkloadProblem) -> Block {
     let name = problem.name.as_str();
     let actions: Vec<&Action> = match (problem.kind, problem.is_job) {
-        (Problem::Failing, true) if problem.can_roll_back => vec![&job_actions::ROLLBACK, &job_actions::UPGRADE],
-        (Problem::Failing, true) => vec![&job_actions::UPGRADE],
-        (Problem::Failing, false) => vec![&container_actions::RESTART],
-        (Problem::Unplaced, true) => vec![&job_actions::SCALE, &servers::ADD],
-        (Problem::Unplaced, false) => vec![&container_actions::LIMITS, &servers::ADD],
-        (Problem::RolledBack, _) => vec![&job_actions::UPGRADE],
-        (Problem::Blocked, _) => Vec::new(),
+        (ProblemKind::Failing, true) if problem.can_roll_back => vec![&job_actions::ROLLBACK, &job_actions::UPGRADE],
+        (ProblemKind::Failing, true) => vec![&job_actions::UPGRADE],
+        (ProblemKind::Failing, false) => vec![&container_actions::RESTART],
+        (ProblemKind::Unplaced, true) => vec![&job_actions::SCALE, &servers::ADD],
+        (ProblemKind::Unplaced, false) => vec![&container_actions::LIMITS, &servers::ADD],
+        (ProblemKind::RolledBack, _) => vec![&job_actions::UPGRADE],
+        (ProblemKind::Blocked, _) => Vec::new(),
     };
-    let mut buttons = Vec::from_iter(workload_parts::logs_button(cx, name).filter(|_| problem.kind == Problem::Failing));
+    let mut buttons = Vec::from_iter(workload_parts::logs_button(cx, name).filter(|_| problem.kind == ProblemKind::Failing));
     buttons.extend(workload_parts::buttons(cx, name, &actions));
     buttons.push(workload_parts::page_button(cx, "Details", if problem.is_job { "/job" } else { "/container" }, name));
     Block::Notice(

@@ -4,7 +4,7 @@ use super::databases::{ADD, with_image};
 use super::harness::{Lab, TIMEOUT, advance, block_on, eventually, ok, with_tiny, words};
 use api::{
     network::request_chain::Chain,
-    view::{ContainerView, Explanation, InstanceState, JobState, Problem, overview::Overview},
+    view::{ContainerView, Explanation, InstanceState, JobState, ProblemKind, overview::Overview},
 };
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ fn get<T: serde::de::DeserializeOwned>(lab: &Lab, path: &str) -> T {
     block_on(lab.cluster.root.get(path)).unwrap()
 }
 
-fn problems(lab: &Lab) -> Vec<(String, Problem)> {
+fn problems(lab: &Lab) -> Vec<(String, ProblemKind)> {
     get::<Overview>(lab, "/v1/overview").problems.into_iter().map(|one| (one.name.to_string(), one.kind)).collect()
 }
 
@@ -127,7 +127,7 @@ fn a_container_waits_for_its_lost_server_and_a_job_needs_another() {
         ok(lab, "run -d s2:lone tiny -- /bin/sleep 600");
         ok(lab, "job add tiny 2 --name web -r 1 -- /bin/sleep 600");
         lab.server("s2").power_off();
-        let expected = [("web".to_owned(), Problem::Unplaced), ("lone".to_owned(), Problem::Blocked)];
+        let expected = [("web".to_owned(), ProblemKind::Unplaced), ("lone".to_owned(), ProblemKind::Blocked)];
         eventually(TIMEOUT, "both have a problem", || problems(lab) == expected);
         assert_eq!(lab.job("web").diagnosed().state, JobState::Waiting);
     });
