@@ -210,6 +210,7 @@ fn with_all_ready(mut state: ClusterState) -> ClusterState {
             images,
             usage: ServerUsage::default(),
             problems,
+            coded_problems: Vec::new(),
             ports: Vec::new(),
             keys: Default::default(),
         };

@@ -9,6 +9,7 @@ use model::{
         mesh::{OwnKeys, Rotation},
         wireguard::PublicKey,
     },
+    problem::Problem,
     report::HeldPort,
     spec::Protocol,
 };
@@ -40,9 +41,9 @@ pub trait Network: Send + Sync {
     /// Returns the bytes received and sent by the pod.
     fn traffic(&self, id: InstanceId) -> Result<(u64, u64)>;
 
-    /// Describes conditions outside Roost's rules that make pods unreachable, one sentence each. An example is another firewall
-    /// table that drops forwarded packets.
-    fn problems(&self) -> Vec<String>;
+    /// Returns the conditions outside Roost's rules that make pods unreachable, such as another firewall table that drops
+    /// forwarded packets. The agent merges them into one, so their codes must have no heading.
+    fn problems(&self) -> Vec<Problem>;
 
     /// Removes all network state that Roost created.
     fn clear(&self) -> Result<()>;

@@ -42,6 +42,7 @@ use kernel::{events::Events, netlink::Netlink};
 use model::{
     InstanceId,
     network::dataplane::{Dataplane, PodLink, Segment},
+    problem::{Problem, ProblemCode},
     spec::NetworkMode,
 };
 use optional_feature::{FeatureActions, OptionalFeature};
@@ -304,18 +305,19 @@ impl KernelNetwork {
         self.links.lock().ignore_poison()
     }
 
-    /// Returns messages about problems that Roost cannot fix itself: missing kernel features, and chains of the host's firewall
+    /// Returns the problems that Roost cannot fix itself: missing kernel features, and chains of the host's firewall
     /// that drop by default. Roost's chains can drop packets, but cannot override a drop in another table.
-    pub fn problems(&self) -> Vec<String> {
+    pub fn problems(&self) -> Vec<Problem> {
         let mut state = self.state();
         let found = self.firewall_conflicts(&mut state);
         let companions =
             [&state.encrypted, &state.bgp, &state.ipv6].into_iter().filter_map(|companion| companion.problem.clone());
-        state.table.problem().into_iter().chain(self.redirects().problem()).chain(companions).chain(found).collect()
+        let missing = state.table.problem().into_iter().chain(self.redirects().problem()).chain(companions);
+        missing.map(|text| Problem::new(ProblemCode::NetworkDegraded).with_detail(text)).chain(found).collect()
     }
 
     /// Returns the conflicts with other firewalls. Their rules are read again only after they or the networks have changed.
-    fn firewall_conflicts(&self, state: &mut State) -> Vec<String> {
+    fn firewall_conflicts(&self, state: &mut State) -> Vec<Problem> {
         let known = state.conflicts.take();
         let route = |to| Some(self.netlink.link_by_index(self.netlink.egress_link(to).ok()??).ok()??.name);
         let filters_bridges = std::fs::read_to_string(BRIDGE_FILTER_SYSCTL).is_ok_and(|value| value.trim() == "1");
@@ -327,10 +329,10 @@ impl KernelNetwork {
         let known = known.filter(|known| generation == Some(known.generation) && known.needs == needs);
         let messages = match known.map_or_else(|| conflicts::find(&self.options.nft, &needs), |known| Ok(known.messages)) {
             Ok(messages) => messages,
-            Err(error) => return vec![error.to_string()],
+            Err(error) => return vec![Problem::new(ProblemCode::NetworkDegraded).with_detail(error)],
         };
         state.conflicts = generation.map(|generation| Conflicts { generation, needs, messages: messages.clone() });
-        messages
+        messages.iter().map(|text| Problem::new(ProblemCode::HostFirewall).with_detail(text)).collect()
     }
 
     fn pods(&self) -> Pods<'_> {
@@ -349,7 +351,7 @@ impl KernelNetwork {
 }
 
 impl driver::Network for KernelNetwork {
-    fn problems(&self) -> Vec<String> {
+    fn problems(&self) -> Vec<Problem> {
         Self::problems(self)
     }
 

@@ -3,6 +3,7 @@
 use api::{
     InstanceId,
     network::dataplane::{Dataplane, PodLink},
+    problem::Problem,
 };
 use driver::{Network, Result, network::OWN_NAMESPACE};
 use std::path::PathBuf;
@@ -40,7 +41,7 @@ impl Network for HollowNetwork {
         Ok((0, 0))
     }
 
-    fn problems(&self) -> Vec<String> {
+    fn problems(&self) -> Vec<Problem> {
         Vec::new()
     }
 

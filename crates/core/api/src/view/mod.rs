@@ -137,9 +137,20 @@ pub struct ServerView {
     pub usage: crate::report::ServerUsage,
     /// The problems that the server's agent reports.
     pub problems: Vec<String>,
+    /// The same problems with their codes and facts, in the same order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub coded_problems: Vec<crate::problem::Problem>,
     /// The object's UID, labels, annotations and owner.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metadata: Option<ObjectMeta>,
+}
+
+impl ServerView {
+    /// Sets the server's problems, and the sentence of each.
+    pub fn set_problems(&mut self, problems: Vec<crate::problem::Problem>) {
+        self.problems = problems.iter().map(ToString::to_string).collect();
+        self.coded_problems = problems;
+    }
 }
 
 /// A job in a list.

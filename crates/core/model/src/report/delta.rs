@@ -5,6 +5,7 @@ use crate::{
     Bytes, InstanceId, Name,
     network::mesh::KeyReport,
     patch::{Gap, Patchable, patch_fields, replace_whole},
+    problem::Problem,
     volume::shared_storage::SourceReport,
 };
 use imbl::OrdMap;
@@ -63,7 +64,7 @@ impl ReportDelta {
 }
 
 patch_fields!(Report => ReportPatch {
-    replaced { server: Name, generation: u64, applied: u64, ports: Vec<HeldPort>, keys: KeyReport }
+    replaced { server: Name, generation: u64, applied: u64, ports: Vec<HeldPort>, keys: KeyReport, coded_problems: Vec<Problem> }
     patched {
         instances: OrdMap<InstanceId, InstanceReport>,
         images: Vec<String>,
@@ -99,7 +100,9 @@ mod tests {
         let texts = vec((0..4u8).prop_map(|number| number.to_string()), 0..4);
         (0..2u32, instances, texts).prop_map(|(number, instances, texts)| {
             let usage = ServerUsage { cpu_milli: number, volumes: texts.iter().cloned().collect(), ..ServerUsage::default() };
+            let coded = Vec::from_iter(texts.iter().map(|text| json!({"code": "port_taken", "facts": {"detail": text}})));
             let report = json!({
+                "problems": texts, "coded_problems": coded,
                 "server": "s1", "generation": number, "instances": instances, "images": texts, "usage": usage,
                 "sections": {"names": {"applied": number, "observed": texts.first()}},
             });

@@ -7,11 +7,14 @@ pub mod load;
 pub mod strays;
 
 use crate::{
+    legacy_messages,
     network::mesh::KeyReport,
+    object::{ObjectKind, ObjectRef},
     primitives::{
         name::{InstanceId, Name},
         quantity::{Bytes, Timestamp},
     },
+    problem::{Problem, ProblemCode},
     reader::content,
     spec::{Limits, Protocol},
 };
@@ -45,6 +48,9 @@ pub struct Report {
     /// Problems that do not belong to any instance, one message each.
     #[serde(default)]
     pub problems: Vec<String>,
+    /// The same problems as values, in the same order. An agent of 0.2.0 omits the field, and a manager of 0.2.0 ignores it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub coded_problems: Vec<Problem>,
     /// The ports that the server's own processes use, which therefore cannot be published there.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ports: Vec<HeldPort>,
@@ -66,6 +72,26 @@ impl Report {
     /// Whether the server is shutting down, and so starts no instance.
     pub fn is_shutting_down(&self) -> bool {
         self.sections.contains_key(SHUTDOWN_SECTION)
+    }
+
+    /// Adds a problem, and its sentence for managers that do not know its code. A problem without an object is the server's.
+    pub fn add_problem(&mut self, mut problem: Problem) {
+        problem.object.get_or_insert_with(|| ObjectRef::new(ObjectKind::Server, &self.server));
+        self.problems.push(problem.to_string());
+        self.coded_problems.push(problem);
+    }
+
+    /// Returns the problems as values, whichever release the agent runs.
+    pub fn read_problems(&self) -> Vec<Problem> {
+        if self.coded_problems.len() != self.problems.len() {
+            let server = ObjectRef::new(ObjectKind::Server, &self.server);
+            return self.problems.iter().map(|text| legacy_messages::server_problem(text).with_object(server.clone())).collect();
+        }
+        let read = |(problem, sentence): (Problem, &String)| match problem.code {
+            ProblemCode::Unknown => problem.with_detail(sentence),
+            _ => problem,
+        };
+        self.coded_problems.iter().cloned().zip(&self.problems).map(read).collect()
     }
 
     /// Returns the strays that the server keeps.
@@ -372,4 +398,39 @@ pub struct InstanceUse {
     /// Past samples, oldest first, if they were requested.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub samples: Vec<Sample>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value, json};
+
+    fn report(problems: Value, coded: Value) -> Report {
+        let report = json!({"server": "s1", "generation": 1, "instances": {}, "problems": problems, "coded_problems": coded});
+        crate::json::from_value(report).unwrap()
+    }
+
+    fn read(report: &Report) -> Vec<(ProblemCode, String)> {
+        report.read_problems().iter().map(|problem| (problem.code, problem.to_string())).collect()
+    }
+
+    #[test]
+    fn a_problem_is_sent_as_a_value_and_as_a_sentence() {
+        let mut sent = report(json!([]), json!([]));
+        sent.add_problem(Problem::new(ProblemCode::PortTaken).with_detail("port 22 is taken"));
+        let encoded = crate::json::to_value(&sent).unwrap();
+        assert_eq!(encoded["problems"], json!(["port 22 is taken"]));
+        assert_eq!(encoded["coded_problems"][0]["object"], json!({"kind": "server", "name": "s1"}));
+        let received: Report = crate::json::from_value(encoded).unwrap();
+        assert_eq!(read(&received), [(ProblemCode::PortTaken, "port 22 is taken".to_owned())]);
+    }
+
+    #[test]
+    fn the_problems_of_other_releases_keep_their_sentences() {
+        let older = report(json!(["network: no link"]), json!([]));
+        assert_eq!(read(&older), [(ProblemCode::NetworkFailed, "network: no link".to_owned())]);
+        // A code that is present decides, whatever the sentence starts with.
+        let later = report(json!(["network: no path to s2"]), json!([{"code": "later"}]));
+        assert_eq!(read(&later), [(ProblemCode::Unknown, "network: no path to s2".to_owned())]);
+    }
 }

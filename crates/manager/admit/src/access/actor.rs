@@ -8,23 +8,14 @@ use api::{
         access::{ApiGrant, Role},
         server::Liveness,
     },
+    problem::Problem,
     project::{ProjectId, ProjectScope, local_name},
-    reader::{HIDDEN, Reader},
+    reader::Reader,
     spec::{JobSpec, PodTemplate},
     view::{ServerView, UpgradeRequest},
 };
 use serde::{Deserialize, Serialize};
 use std::{borrow::Cow, collections::BTreeSet, fmt, sync::Arc};
-
-/// The beginnings of the problems that describe only the server itself.
-const SERVER_PROBLEMS: [&str; 4] = [
-    "the disk of this server is nearly full: ",
-    "cannot reserve space on the disk: ",
-    "the host's firewall drops by default ",
-    "has containers that the recovered store does not know",
-];
-/// The beginnings of problems whose remaining text can name the objects of any project.
-const PROBLEM_SUBJECTS: [&str; 3] = ["network: ", "key rotation: ", "cannot write the lease of a volume: "];
 
 /// The identity of an actor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -272,41 +263,19 @@ impl Actor {
         }
     }
 
-    /// Hides other projects' volumes, and the text of a server's problems where it can name the objects of any project.
+    /// Hides other projects' volumes, and the facts of a server's problems where they can name the objects of any project.
     pub fn redact_server(&self, state: &ClusterState, mut view: ServerView) -> ServerView {
         if !self.sees_all_names(state) {
-            view.problems = view.problems.into_iter().map(redact_problem).collect();
+            let problems = std::mem::take(&mut view.coded_problems);
+            view.set_problems(problems.into_iter().map(Problem::redacted).collect());
             view.usage.volumes.retain(|volume| self.scope.contains(volume));
         }
         view
     }
 }
 
-/// Keeps only text that is known to name no project's objects. Looking for stored names would miss addresses, and the names in the
-/// default project.
-fn redact_problem(text: String) -> String {
-    if SERVER_PROBLEMS.into_iter().any(|start| text.starts_with(start)) {
-        return text;
-    }
-    let subject = PROBLEM_SUBJECTS.into_iter().find(|start| text.starts_with(*start)).unwrap_or_default();
-    format!("{subject}{HIDDEN}")
-}
-
 /// Returns an image's name without its tag and digest.
 pub(super) fn repository(image: &str) -> &str {
     let name = image.split_once('@').map_or(image, |(name, _)| name);
     name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(name, |(repository, _)| repository)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::redact_problem;
-
-    #[test]
-    fn a_problem_keeps_only_text_about_the_server() {
-        let disk = "the disk of this server is nearly full: less than 1 GiB or 1000 files are left";
-        for (text, shown) in [(disk, disk), ("network: no link for web", "network: (hidden)"), ("volume db failed", "(hidden)")] {
-            assert_eq!(redact_problem(text.to_owned()), shown);
-        }
-    }
 }

@@ -22,12 +22,25 @@ const BATCH_DELAY_PER_SERVER: Duration = Duration::from_micros(40);
 /// Whether a new report differs from the known one at most in the server's resource usage and in the generations that it
 /// acknowledges. No decision depends on these, so such a report is cached without waking any subscriber.
 fn has_no_news(known: &Report, fresh: &Report) -> bool {
-    let Report { server: _, generation: _, applied: _, instances, images, usage, problems, ports, keys, shared, sections } =
-        fresh;
+    let Report {
+        server: _,
+        generation: _,
+        applied: _,
+        instances,
+        images,
+        usage,
+        problems,
+        coded_problems,
+        ports,
+        keys,
+        shared,
+        sections,
+    } = fresh;
     known.usage.volumes == usage.volumes
         && known.instances == *instances
         && known.images == *images
         && known.problems == *problems
+        && known.coded_problems == *coded_problems
         && known.ports == *ports
         && known.keys == *keys
         && known.shared == *shared

@@ -5,6 +5,7 @@ use api::{
     Bytes, Span, Timestamp,
     alert::{AlertSettings, Condition},
     object::ObjectKind,
+    problem::ProblemCode,
 };
 
 /// A forecast needs growth in each of three periods of this length, so that one large download does not fire an alert.
@@ -12,8 +13,6 @@ const PERIOD: Span = Span::seconds(600);
 const PERIODS: u64 = 3;
 /// How many percentage points below its threshold an alert resolves.
 const MARGIN: u8 = 2;
-/// The start of the problem that an agent reports when its last bytes or inodes are in use. Reports have no count of inodes.
-const REPORTED: &str = "the disk of this server is nearly full: ";
 
 /// One measurement of a disk. `used` is 0 if an older agent does not report it.
 #[derive(Clone, Copy, Debug)]
@@ -67,9 +66,11 @@ pub(super) fn detect(inputs: &Inputs<'_>, found: &mut Detection) {
     for (object, trend) in &inputs.observed.disks {
         let (key, name) = (AlertKey::new(Condition::DiskFull, object.clone()), &object.name);
         let report = inputs.state.reports.get(name.as_str()).filter(|_| object.kind == ObjectKind::Server);
-        let reported = report.and_then(|report| report.problems.iter().find_map(|problem| problem.strip_prefix(REPORTED)));
+        // Reports have no count of inodes, so only the agent's problem shows that the last ones are in use.
+        let problems = report.map(|report| report.read_problems()).unwrap_or_default();
+        let reported = problems.iter().find(|problem| problem.code == ProblemCode::DiskNearlyFull);
         let measured = || trend.problem(&(inputs.settings)(key.project), inputs.firing.contains(&key));
-        if let Some((what, cause)) = reported.map(|cause| ("is full", cause.to_owned())).or_else(measured) {
+        if let Some((what, cause)) = reported.map(|problem| ("is full", problem.description())).or_else(measured) {
             let symptom = if object.kind == ObjectKind::Server {
                 Symptom::new(format!("the disk of {name} {what}"), cause, "roost image prune --dry-run".to_owned())
             } else {
@@ -116,6 +117,24 @@ mod tests {
         let texts = Vec::from_iter(found.symptoms.values().map(|one| [one.summary.as_str(), one.next_command.as_str()]));
         assert_eq!(texts, [["volume full is full", "roost volume show full"]]);
         assert_eq!(Vec::from_iter(found.unknown), [key("away")]);
+    }
+
+    #[test]
+    fn a_disk_that_its_agent_reports_is_full_with_or_without_a_code() {
+        let sentence = "the disk of this server is nearly full: less than 1 GiB or 9 files are left";
+        let coded = serde_json::json!([{"code": "disk_nearly_full", "facts": {"space": "1 GiB", "files": "9"}}]);
+        for (text, coded) in [("other words", coded), (sentence, serde_json::json!([]))] {
+            let report = serde_json::json!({
+                "server": "s1", "generation": 1, "instances": {}, "problems": [text], "coded_problems": coded,
+            });
+            let (mut state, mut observed) = (api::ClusterState::default(), Observations::default());
+            state.record_report(std::sync::Arc::new(api::json::from_value(report).unwrap()));
+            observed.disks.insert(ObjectRef::new(ObjectKind::Server, "s1"), DiskTrend::default());
+            let (mut found, at, settings) = (Detection::default(), Timestamp(0), &|_| AlertSettings::default());
+            detect(&Inputs { state: &state, observed: &observed, settings, firing: &[].into(), now: at, wall: at }, &mut found);
+            let texts = Vec::from_iter(found.symptoms.values().map(|one| [one.summary.as_str(), one.cause.as_str()]));
+            assert_eq!(texts, [["the disk of s1 is full", "less than 1 GiB or 9 files are left"]]);
+        }
     }
 
     #[test]

@@ -33,6 +33,7 @@ fn report_images(world: &mut World, server: &str, free: u64, images: &[&str]) {
         images: images.iter().map(|image| format!("sha256:{image}")).collect(),
         usage: ServerUsage { disk_free: Bytes(free), ..ServerUsage::default() },
         problems: Vec::new(),
+        coded_problems: Vec::new(),
         ports: Vec::new(),
         keys: Default::default(),
     };

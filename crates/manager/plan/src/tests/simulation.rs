@@ -478,6 +478,7 @@ impl World {
                 images: Vec::new(),
                 usage: ServerUsage { volumes: self.volumes[&server].clone(), ..ServerUsage::default() },
                 problems: Vec::new(),
+                coded_problems: Vec::new(),
                 ports: self.state.reports.get(&server).map(|former| former.ports.clone()).unwrap_or_default(),
                 keys: Default::default(),
             };

@@ -21,6 +21,7 @@ use model::{
         name::{InstanceId, Name},
         quantity::Bytes,
     },
+    problem::{Problem, ProblemCode},
     spec::ContainerTemplate,
 };
 use retained_logs::LogPruner;
@@ -239,13 +240,11 @@ fn maintain_reserve(ctx: &AgentContext, space: &DiskSpace) {
         reserve::release(&directory)
     };
     let short = space.is_nearly_full().then(|| {
-        format!(
-            "the disk of this server is nearly full: less than {} or {} files are left",
-            Bytes(space.low_threshold().bytes),
-            space.low_threshold().files
-        )
+        let low = space.low_threshold();
+        Problem::new(ProblemCode::DiskNearlyFull).with_fact("space", Bytes(low.bytes)).with_fact("files", low.files)
     });
-    ctx.set_problem("disk", done.err().map(|error| format!("cannot reserve space on the disk: {error}")).or(short));
+    let failed = done.err().map(|error| Problem::new(ProblemCode::DiskReserveFailed).with_detail(error));
+    ctx.set_problem("disk", failed.or(short));
 }
 
 /// Marks a container as failed, which stops its pod until the user starts it again or the job's instance is replaced.

@@ -24,6 +24,7 @@ use driver::{image::BlobSource, runtime::Runtime};
 use model::{
     assignment::Assignment,
     primitives::name::{InstanceId, Name},
+    problem::{Problem, ProblemCode},
     spec::ContainerKind,
 };
 use std::{
@@ -228,16 +229,21 @@ impl AgentContext {
     }
 
     /// Sets or clears a server-level problem in the report. `key` identifies the subsystem.
-    pub fn set_problem(&self, key: &'static str, what: Option<String>) {
+    pub fn set_problem(&self, key: &'static str, problem: Option<Problem>) {
         let mut state = self.lock();
-        let before = match what {
-            Some(what) => state.problems.insert(key, what.clone()).filter(|old| *old == what),
-            None => state.problems.remove(key).is_none().then(String::new),
+        let before = match problem.clone() {
+            Some(problem) => state.problems.insert(key, problem),
+            None => state.problems.remove(key),
         };
         drop(state);
-        if before.is_none() {
+        if before != problem {
             self.dirty.wake();
         }
+    }
+
+    /// Sets or clears a problem whose only fact is the text of an error.
+    pub fn set_failure(&self, key: &'static str, code: ProblemCode, error: Option<String>) {
+        self.set_problem(key, error.map(|error| Problem::new(code).with_detail(error)));
     }
 
     /// Returns the directory that holds the logs of removed instances.
@@ -273,7 +279,7 @@ impl AgentContext {
                 .await;
         let failed = result.and_then(|done| done.map_err(|error| error.to_string())).err();
         self.lock().unwritten = failed.is_some();
-        self.set_problem("ledger", failed);
+        self.set_failure("ledger", ProblemCode::LedgerNotWritten, failed);
     }
 
     /// Retries the ledger writes that failed earlier, for example on a full disk.

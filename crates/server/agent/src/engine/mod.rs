@@ -28,7 +28,7 @@ use crate::{
     resource_usage,
 };
 use base::supervise::Scope;
-use model::{assignment::Assignment, primitives::name::InstanceId, project::ProjectId, report::Report};
+use model::{assignment::Assignment, primitives::name::InstanceId, problem::ProblemCode, project::ProjectId, report::Report};
 use std::{collections::BTreeMap, mem::take, sync::Arc, time::Duration};
 use tokio::sync::watch;
 
@@ -76,7 +76,7 @@ impl Engine {
         let held = self.0.lock().assignment.clone();
         let assignment = strays::keep(held.as_deref(), assignment.into());
         let verdict = ledger::admit(&self.0.server, held.as_ref(), &assignment);
-        self.0.set_problem("assignment", verdict.as_ref().err().map(ToString::to_string));
+        self.0.set_failure("assignment", ProblemCode::AssignmentRejected, verdict.as_ref().err().map(ToString::to_string));
         if verdict? {
             self.0.write_assignment(&assignment).await;
             for section in self.1.iter() {

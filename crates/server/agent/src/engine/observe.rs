@@ -13,6 +13,7 @@ use model::{
         name::{InstanceId, Name},
         quantity::Timestamp,
     },
+    problem::ProblemCode,
     spec::ContainerKind,
 };
 use std::{
@@ -104,7 +105,7 @@ pub async fn run(ctx: Arc<AgentContext>, changed: ChangedReceiver) -> Result<(),
                     resync = base::env::timer() + RESYNC_INTERVAL;
                 }
             }
-            Err(why) => ctx.set_problem("observe", Some(why)),
+            Err(why) => ctx.set_failure("observe", ProblemCode::RuntimeUnavailable, Some(why)),
         }
         tokio::time::sleep(if due.is_empty() && !is_resync { MIN_INTERVAL } else { MIN_INTERVAL * 4 }).await;
     }

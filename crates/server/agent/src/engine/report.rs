@@ -25,19 +25,22 @@ pub fn report(server: &Name, state: &mut State, now: Instant) -> Report {
     state.pods.unsettled_ids().into_iter().for_each(|id| refresh(state, id, now));
     debug_assert_eq!(state.reported, instances(state, now).collect::<model::report::InstanceReports>());
     let generation = state.assignment.as_ref().map_or(0, |assignment| assignment.generation);
-    Report {
+    let mut report = Report {
         server: server.clone(),
         generation,
         applied: generation,
         instances: state.reported.clone(),
         usage: state.usage.clone(),
-        problems: state.problems.values().cloned().collect(),
+        problems: Vec::new(),
+        coded_problems: Vec::new(),
         images: Default::default(),
         ports: Default::default(),
         keys: Default::default(),
         shared: Default::default(),
         sections: state.shutdown.iter().map(|_| (SHUTDOWN_SECTION.to_owned(), SectionReport::default())).collect_map(),
-    }
+    };
+    state.problems.values().for_each(|problem| report.add_problem(problem.clone()));
+    report
 }
 
 /// Computes the entries of all pods from scratch.

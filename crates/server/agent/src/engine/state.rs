@@ -26,6 +26,7 @@ use model::{
         name::{InstanceId, Name},
         quantity::Timestamp,
     },
+    problem::Problem,
     project::ProjectId,
     report::{Health, InstanceReports, Phase, ServerUsage, strays::Stray},
     spec::{Condition, ContainerKind, Power},
@@ -63,8 +64,8 @@ pub struct State {
     pub images: LocalImages,
     /// The kernel network state that was last applied, and when.
     pub applied: Option<(Arc<Dataplane>, Instant)>,
-    /// The errors that do not belong to a pod, keyed by the component that reported them.
-    pub problems: BTreeMap<&'static str, String>,
+    /// The problems that do not belong to a pod, keyed by the component that reported them.
+    pub problems: BTreeMap<&'static str, Problem>,
     /// Whether the assignment still has to be written to disk.
     pub unwritten: bool,
     /// The server's latest measured resource usage.

@@ -9,6 +9,7 @@ use model::{
     assignment::{Assignment, PodAssignment, ProjectedText, Route},
     collections::CollectMap as _,
     plan::Wanted,
+    problem::{Problem, ProblemCode},
     report::{
         HeldPort, Phase, Report, SectionReport,
         strays::{LOST_IDS, LostIds, SECTION, Stray, StrayNetwork, workload_name},
@@ -70,7 +71,7 @@ pub fn complete_report(strays: &[Stray], assignment: &Assignment, report: &mut R
     let runs = |id: InstanceId| report.instances.get(&id).is_some_and(|one| one.phase == Phase::Running);
     let all: Vec<_> = strays.iter().map(|stray| Stray { running: runs(stray.id), ..stray.clone() }).collect();
     report.sections.insert(SECTION.to_owned(), SectionReport { applied: report.generation, observed: json!(all) });
-    report.problems.push("has containers that the recovered store does not know, see: roost cluster strays".to_owned());
+    report.add_problem(Problem::new(ProblemCode::StrayContainers));
 }
 
 /// Whether a pod that is no stray must not start while this stray is active.

@@ -10,6 +10,7 @@ use model::{
     Result,
     assignment::{Assignment, ProjectedText},
     path::AGENT_KEY,
+    problem::ProblemCode,
 };
 use std::{path::Path, sync::Arc};
 use wire::{client::Client, encryption::Keys};
@@ -56,5 +57,5 @@ pub async fn retire(ctx: &AgentContext, written: &Assignment) {
 }
 
 async fn save(ctx: &AgentContext, write: impl FnOnce() -> Result<(), String> + Send + 'static) {
-    ctx.set_problem("secrets", Scope::blocking(write).await.and_then(|saved| saved).err());
+    ctx.set_failure("secrets", ProblemCode::SecretKeysNotSaved, Scope::blocking(write).await.and_then(|saved| saved).err());
 }

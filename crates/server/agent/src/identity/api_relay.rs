@@ -5,7 +5,10 @@
 use crate::{engine::context::AgentContext, manager::leader::ManagerLocation, network::dataplane::gateway};
 use base::backoff::Backoff;
 use ipnet::Ipv4Net;
-use model::spec::service_account::RELAY_PORT;
+use model::{
+    problem::{Problem, ProblemCode},
+    spec::service_account::RELAY_PORT,
+};
 use std::{collections::BTreeMap, io, net::IpAddr, sync::Arc, time::Duration};
 use tokio::{
     io::{AsyncWriteExt as _, copy_bidirectional},
@@ -37,7 +40,8 @@ pub async fn run(ctx: Arc<AgentContext>, manager: Arc<ManagerLocation>) {
         if let Err(error) = serve(&ctx, &manager).await
             && error.kind() != io::ErrorKind::AddrNotAvailable
         {
-            ctx.set_problem("relay", Some(format!("pods cannot reach the Kubernetes API through port {RELAY_PORT}: {error}")));
+            let problem = Problem::new(ProblemCode::RelayUnavailable).with_fact("port", RELAY_PORT).with_fact("error", error);
+            ctx.set_problem("relay", Some(problem));
         }
         sleep(backoff.next_delay()).await;
     }

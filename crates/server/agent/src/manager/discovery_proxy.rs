@@ -24,6 +24,7 @@ use model::{
     Error,
     assignment::Assignment,
     path::{DISCOVERY, DISCOVERY_DIR, DISCOVERY_SOCKET, PROJECT_DISCOVERY, discovery_dir},
+    problem::ProblemCode,
     project::ProjectId,
     report::Report,
     spec::limits::REQUEST_BODY,
@@ -78,7 +79,7 @@ impl ProjectSockets {
                 Err(why) => problem = Some(why),
             }
         }
-        ctx.set_problem("discovery", problem);
+        ctx.set_failure("discovery", ProblemCode::DiscoveryUnavailable, problem);
     }
 
     fn listen(&self, project: ProjectId) -> Result<Scope, String> {

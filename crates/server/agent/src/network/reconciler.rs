@@ -14,6 +14,7 @@ use model::{
         dataplane::{Dataplane, RESERVED_PORTS},
         mesh::{OwnKeys, Rotation},
     },
+    problem::{Problem, ProblemCode},
     report::HeldPort,
     spec::{FIRST_EPHEMERAL_PORT, Protocol},
 };
@@ -89,7 +90,7 @@ impl Reconciler {
         if let Err(why) = done {
             tracing::warn!(why, "network");
             self.lock().held_at.get_or_insert(generation);
-            ctx.set_problem("network", Some(format!("network: {why}")));
+            ctx.set_failure("network", ProblemCode::NetworkFailed, Some(why));
             return Outcome::Failed;
         }
         let mut status = self.lock();
@@ -155,9 +156,9 @@ async fn ensure(ctx: &Arc<AgentContext>, reconciler: &Reconciler, wanted: Arc<Da
         ctx.dirty.wake();
     }
     ctx.set_problem("network", None);
-    ctx.set_problem("ports", port_conflict_message(&taken));
+    ctx.set_failure("ports", ProblemCode::PortTaken, port_conflict_message(&taken));
     if let Some((problems, held)) = seen {
-        ctx.set_problem("firewall", Some(problems.join("; ")).filter(|text| !text.is_empty()));
+        ctx.set_problem("firewall", Problem::merge(&problems, ProblemCode::NetworkDegraded));
         let mut status = reconciler.lock();
         // Ephemeral UDP ports mostly belong to clients that are waiting for a reply, so reports omit them.
         status.ports =
@@ -180,7 +181,7 @@ async fn rotate(ctx: &AgentContext, rotation: Option<Rotation>) -> Option<OwnKey
         None => None,
     };
     let done = done.transpose();
-    ctx.set_problem("keys", done.as_ref().err().map(|error| format!("key rotation: {}", error.message)));
+    ctx.set_failure("keys", ProblemCode::KeyRotationFailed, done.as_ref().err().map(|error| error.message.clone()));
     done.ok().flatten()
 }
 

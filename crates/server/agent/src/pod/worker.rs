@@ -18,7 +18,7 @@ use crate::{
 };
 use base::supervise::Scope;
 use driver::DriverError;
-use model::primitives::name::InstanceId;
+use model::{primitives::name::InstanceId, problem::ProblemCode};
 use std::{sync::Arc, time::Duration};
 use tokio::{
     sync::{Notify, Semaphore, SemaphorePermit},
@@ -193,7 +193,7 @@ async fn save(ctx: &Arc<AgentContext>, id: InstanceId, record: PodRecord) {
     let result = Scope::blocking(move || ledger.write_record(id, &written)).await;
     let failed = result.and_then(|done| done.map_err(|e| e.to_string())).err();
     let written = failed.is_none();
-    ctx.set_problem("record", failed);
+    ctx.set_failure("record", ProblemCode::LedgerNotWritten, failed);
     // Mark the record as handled even if the write failed, so that the worker never blocks on a full disk. The disk monitor
     // retries the write later.
     if let Some(pod) = ctx.lock().pods.get_mut(&id) {
@@ -204,7 +204,7 @@ async fn save(ctx: &Arc<AgentContext>, id: InstanceId, record: PodRecord) {
 async fn remove_record(ctx: &Arc<AgentContext>, id: InstanceId) {
     let ledger = ctx.ledger.clone();
     let result = Scope::blocking(move || ledger.remove_record(id)).await;
-    ctx.set_problem("ledger", result.and_then(|done| done.map_err(|e| e.to_string())).err());
+    ctx.set_failure("ledger", ProblemCode::LedgerNotWritten, result.and_then(|done| done.map_err(|e| e.to_string())).err());
     let mut state = ctx.lock();
     if state.is_gone(id, base::env::timer()) {
         state.pods.remove(&id);

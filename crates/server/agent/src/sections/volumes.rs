@@ -15,6 +15,8 @@ use base::supervise::Scope;
 use futures_util::{FutureExt as _, future::BoxFuture};
 use model::{
     assignment::{Assignment, sections::VOLUMES},
+    object::{ObjectKind, ObjectRef},
+    problem::{Problem, ProblemCode},
     report::Report,
 };
 use serde_json::{Value, json};
@@ -46,7 +48,10 @@ impl Section for Volumes {
 
     fn report(&self, state: &State, _now: Instant, report: &mut Report) -> Status {
         let known = &state.gate.volumes;
-        report.problems.extend(known.values().filter_map(|volume| volume.failure.clone()));
+        for (name, failure) in known.iter().filter_map(|(name, volume)| Some((name, volume.failure.as_ref()?))) {
+            let problem = Problem::new(ProblemCode::VolumeFailed).with_object(ObjectRef::new(ObjectKind::Volume, name));
+            report.add_problem(problem.with_detail(failure).with_remedy(format!("roost volume show {name}")));
+        }
         let mut assigned = state.assignment.iter().flat_map(|assignment| &assignment.volumes);
         let is_applied = assigned.all(|(name, told)| known.get(name).is_some_and(|volume| volume.applied.as_ref() == Some(told)));
         let mut observed = if state.volumes_created.is_empty() { Value::Null } else { json!(state.volumes_created) };

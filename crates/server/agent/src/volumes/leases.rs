@@ -14,6 +14,7 @@ use model::{
     Name, Span,
     collections::CollectMap as _,
     path,
+    problem::ProblemCode,
     volume::{AssignedVolume, Role, agent_request::Epochs, lease},
 };
 use std::{
@@ -57,7 +58,7 @@ impl LeaseClient {
             // copies of the volume.
             let renewal = self.renew(&ctx, held, period.duration() * 3 / 2);
             let Some(renewed) = replaced.run_until_cancelled(renewal).await else { continue };
-            ctx.set_problem("leases", renewed.err().map(|error| format!("cannot write the lease of a volume: {error}")));
+            ctx.set_failure("leases", ProblemCode::LeaseNotWritten, renewed.err().map(|error| error.to_string()));
             let _ = timeout_at(began + period.duration(), replaced.run_until_cancelled(wakes.changed())).await;
         }
     }

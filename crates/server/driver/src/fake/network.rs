@@ -10,6 +10,7 @@ use model::{
         mesh::{OwnKeys, Rotation},
         wireguard::PublicKey,
     },
+    problem::Problem,
     report::HeldPort,
     spec::{NetworkMode, Protocol},
 };
@@ -106,7 +107,7 @@ impl Network for FakeNetwork {
         }
     }
 
-    fn problems(&self) -> Vec<String> {
+    fn problems(&self) -> Vec<Problem> {
         Vec::new()
     }
 

@@ -5,6 +5,7 @@ use driver::{BuildNetworkDriver, Network, Ports, build::BuildNamespace};
 use model::{
     InstanceId,
     network::dataplane::{Dataplane, PodLink},
+    problem::{Problem, ProblemCode},
     spec::NetworkMode,
 };
 use std::{
@@ -558,7 +559,7 @@ fn a_blocking_firewall_is_reported_and_left_alone() {
     let lab = Lab::new(1);
     lab.server(1).network(|net| {
         net.ensure(&dataplane(1, 1, vec![])).unwrap();
-        assert_eq!(net.problems(), Vec::<String>::new());
+        assert_eq!(net.problems(), Vec::<Problem>::new());
         crate::lab::run(&["nft", "add", "table", "ip", "filter"]).unwrap();
         crate::lab::run(&[
             "nft",
@@ -572,9 +573,10 @@ fn a_blocking_firewall_is_reported_and_left_alone() {
         .unwrap();
         net.ensure(&dataplane(1, 1, vec![])).unwrap();
         let problems = net.problems();
-        assert!(problems.len() == 1 && problems[0].contains("table ip filter, chain FORWARD"), "{problems:?}");
+        assert!(problems.len() == 1 && problems[0].to_string().contains("table ip filter, chain FORWARD"), "{problems:?}");
+        assert_eq!(problems[0].code, ProblemCode::HostFirewall);
         crate::lab::run(&["nft", "add", "rule", "ip", "filter", "FORWARD", "iifname", "roost0", "accept"]).unwrap();
-        assert_eq!(net.problems(), Vec::<String>::new());
+        assert_eq!(net.problems(), Vec::<Problem>::new());
         net.clear().unwrap();
         assert!(crate::lab::run(&["nft", "list", "ruleset"]).unwrap().contains("policy drop"));
     });

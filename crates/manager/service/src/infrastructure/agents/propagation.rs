@@ -166,6 +166,7 @@ mod tests {
             images,
             usage: ServerUsage::default(),
             problems,
+            coded_problems: Vec::new(),
             ports: Vec::new(),
             keys: Default::default(),
         };

@@ -289,11 +289,12 @@ pub fn server(state: &ClusterState, spec: &ServerSpec) -> ServerView {
         reserved_cpu: 0,
         usage: Default::default(),
         problems: Vec::new(),
+        coded_problems: Vec::new(),
         metadata: state.metadata_of(&ObjectRef::new(ObjectKind::Server, &spec.name)),
     };
     if let Some(report) = state.reports.get(&spec.name) {
         view.usage = report.usage.clone();
-        view.problems = report.problems.clone();
+        view.set_problems(report.read_problems());
     }
     if let Some(placements) = state.index().server(&spec.name) {
         let (memory, cpu) = placements.reserved();

@@ -19,6 +19,7 @@ use model::{
     InstanceId, Name,
     assignment::holders::{Holder, SECTION},
     collections::CollectMap as _,
+    problem::ProblemCode,
     report::Report,
 };
 use nix::sys::resource::{Resource, getrlimit};
@@ -121,7 +122,7 @@ impl Reconciler {
             let desired = self.shared.status.lock().ignore_poison().desired.clone();
             let (is_used, failure) = (!desired.is_empty(), self.reconcile(&desired).await);
             let has_failed = failure.is_some();
-            self.ctx.set_problem(SECTION, failure);
+            self.ctx.set_failure(SECTION, ProblemCode::WakeUnavailable, failure);
             self.publish((!has_failed).then_some(desired));
             if is_used {
                 sleep(PASS_INTERVAL).await;
