@@ -3,7 +3,10 @@
 //!
 //! *Invariant:* the texts here are those that were released. They do not follow later changes of wording.
 
-use crate::problem::{Problem, ProblemCode};
+use crate::{
+    error::{Error, FailedCommand, Kind, Reason},
+    problem::{Problem, ProblemCode},
+};
 
 /// The headings of problems, which a description follows.
 const HEADINGS: [(&str, ProblemCode); 5] = [
@@ -28,9 +31,44 @@ pub fn server_problem(sentence: &str) -> Problem {
     Problem::new(code).with_detail(detail)
 }
 
+/// Returns the reason that an older agent omits from the error of a pull, a push or a login.
+pub fn registry_reason(error: &Error) -> Option<Reason> {
+    if error.message.starts_with("no image ") {
+        return Some(Reason::NotInRegistry);
+    }
+    error.message.contains("--insecure").then_some(Reason::InsecureRegistry)
+}
+
+/// Returns the command that an older agent names only in the message of a failed build.
+pub fn failed_command(error: &Error) -> Option<FailedCommand> {
+    let (step, code) = error.message.rsplit_once(" ended with exit code ")?;
+    let (place, instruction) = step.split_once(": ")?;
+    Some(FailedCommand { place: place.to_owned(), instruction: instruction.to_owned(), exit_code: code.parse().ok()? })
+}
+
+/// Whether a manager has refused a stack because it is too old to keep the stack's files.
+pub fn is_stack_source_refused(error: &Error) -> bool {
+    error.kind == Kind::Usage && error.message.contains("unknown field `source`")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_older_agents_errors_are_recognised() {
+        let reason = |message: &str| registry_reason(&Error::failed(message));
+        assert_eq!(reason("no image web:2 in registry r.test"), Some(Reason::NotInRegistry));
+        assert_eq!(reason("r.test does not speak TLS: allow plain HTTP with --insecure"), Some(Reason::InsecureRegistry));
+        assert_eq!(reason("r.test does not answer"), None);
+
+        let command = failed_command(&Error::failed("Dockerfile:2: RUN echo a: b ended with exit code 3")).unwrap();
+        assert_eq!(
+            (command.place.as_str(), command.instruction.as_str(), command.exit_code),
+            ("Dockerfile:2", "RUN echo a: b", 3)
+        );
+        assert_eq!(failed_command(&Error::failed("Dockerfile:2: RUN true ended with an unknown exit code")), None);
+    }
 
     #[test]
     fn an_older_agents_problem_keeps_its_sentence_and_its_audience() {

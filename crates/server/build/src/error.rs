@@ -1,7 +1,7 @@
 //! Build errors, with the source line of the step that failed.
 
 use driver::DriverError;
-use model::error::RequestPart;
+use model::error::{FailedCommand, RequestPart};
 use nix::errno::Errno;
 use std::{io, path::Path};
 
@@ -43,6 +43,8 @@ pub enum Error {
         command: String,
         /// A description of the failure, such as the exit code.
         how: String,
+        /// The exit code, if the command exited by itself.
+        exit_code: Option<i32>,
         /// The last lines of the command's output.
         last: Vec<String>,
     },
@@ -109,8 +111,9 @@ impl From<Error> for model::Error {
             Error::Request(error) => error,
             Error::NoImage { .. } => Self::not_found(sentence),
             Error::Step { usage: true, .. } | Error::Invalid(_) => Self::usage(sentence),
-            Error::Command { last, line, .. } => {
-                Self { details: last, ..Self::failed(sentence) }.with_part(RequestPart { kind: None, line: Some(line) })
+            Error::Command { place, line, command, exit_code, last, .. } => {
+                let command = exit_code.map(|exit_code| FailedCommand { place, instruction: command, exit_code });
+                Self { details: last, ..Self::failed(sentence) }.with_part(RequestPart { kind: None, line: Some(line), command })
             }
             Error::Step { .. } | Error::Driver(_) | Error::Io { .. } | Error::Cancelled => Self::failed(sentence),
         }

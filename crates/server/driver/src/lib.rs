@@ -42,16 +42,18 @@ pub struct DriverError {
     pub exit_code: Option<i32>,
     /// Whether the call waits for something that a user has to provide. This does not count as a failed start.
     pub is_waiting: bool,
+    /// The cause, if a client of the API needs to tell it from others.
+    pub reason: Option<model::Reason>,
 }
 
 impl DriverError {
     /// Creates an error after which a retry may succeed.
     pub fn retryable(message: impl Into<String>) -> Self {
-        Self { message: message.into(), retryable: true, exit_code: None, is_waiting: false }
+        Self { message: message.into(), retryable: true, exit_code: None, is_waiting: false, reason: None }
     }
     /// Creates an error that a retry will not fix.
     pub fn fatal(message: impl Into<String>) -> Self {
-        Self { message: message.into(), retryable: false, exit_code: None, is_waiting: false }
+        Self { message: message.into(), retryable: false, exit_code: None, is_waiting: false, reason: None }
     }
 }
 

@@ -2,6 +2,7 @@
 
 use driver::DriverError;
 use model::{
+    Reason,
     error::{printable, sanitise_message},
     image::registry::{Code, OciError},
 };
@@ -19,6 +20,9 @@ pub enum Error {
     /// The request is invalid.
     #[error("{0}")]
     Request(String),
+    /// Like [`Error::Request`], for a cause that clients tell from others.
+    #[error("{1}")]
+    Rejected(Reason, String),
     /// A remote peer did not respond or broke the connection. Retrying may help.
     #[error("{0}")]
     Remote(String),
@@ -48,6 +52,11 @@ impl Error {
     pub fn request(message: impl Into<String>) -> Self {
         Self::Request(sanitise_message(message))
     }
+
+    /// Creates an [`Error::Rejected`] with a sanitised message.
+    pub fn rejected(reason: Reason, message: impl Into<String>) -> Self {
+        Self::Rejected(reason, sanitise_message(message))
+    }
 }
 
 /// Whether the error means that a file system is full or a disk quota is exceeded.
@@ -66,7 +75,11 @@ pub fn io_error<'a>(doing: &'a str, path: &'a Path) -> impl Fn(io::Error) -> Err
 impl From<Error> for DriverError {
     fn from(error: Error) -> Self {
         let retryable = matches!(error, Error::NoSpace(_) | Error::Remote(_) | Error::Io { .. });
-        Self { retryable, ..Self::fatal(printable(error.to_string())) }
+        let reason = match &error {
+            Error::Rejected(reason, _) => Some(*reason),
+            _ => None,
+        };
+        Self { retryable, reason, ..Self::fatal(printable(error.to_string())) }
     }
 }
 

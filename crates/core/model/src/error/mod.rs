@@ -119,6 +119,10 @@ pub enum Reason {
     Retrying,
     /// The number of managers and witnesses survives no more losses than a smaller one would.
     MemberCount,
+    /// The registry does not have the image.
+    NotInRegistry,
+    /// The registry speaks plain HTTP or has a certificate that is not trusted, and is not marked as insecure.
+    InsecureRegistry,
     /// A reason added by a later version.
     #[serde(other)]
     Unknown,
@@ -133,6 +137,20 @@ pub struct RequestPart {
     /// The line of the command that failed in a Dockerfile or recipe.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub line: Option<u32>,
+    /// That command, if it exited by itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub command: Option<FailedCommand>,
+}
+
+/// A command of a build that exited with a code other than 0.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct FailedCommand {
+    /// The file and line of the instruction.
+    pub place: String,
+    /// The instruction's source text on one line, as the error's message quotes it.
+    pub instruction: String,
+    /// The command's exit code.
+    pub exit_code: i32,
 }
 
 /// A user-facing error: a kind, a one-sentence message, details and a hint.

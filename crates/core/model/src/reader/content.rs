@@ -100,6 +100,10 @@ pub fn error_with_logs<S: Serializer>(error: &Option<Error>, out: S) -> Result<S
     if let Some(error) = error.as_mut().filter(|_| !CURRENT.get().logs) {
         keep_first_line(&mut error.message);
         error.details.clear();
+        // The message that quoted the command may have been moved to the details.
+        if let Some(part) = &mut error.part {
+            part.command = None;
+        }
     }
     error.serialize(out)
 }

@@ -9,9 +9,9 @@ use crate::{
     reply::{self, Reply},
 };
 use api::{
-    Error, Result,
+    Error, Reason, Result,
     image::ImageProgress,
-    path,
+    legacy_messages, path,
     view::{PullRequest, PushRequest},
 };
 use dockermap::image::{
@@ -25,11 +25,12 @@ const AUTH_HEADER: &str = "x-registry-auth";
 
 /// Adapts a registry's error to Docker's clients, which expect the status 404 for a missing image and have no `--insecure`.
 fn explain(error: Error) -> Error {
-    if error.message.starts_with("no image ") {
+    let reason = error.reason.or_else(|| legacy_messages::registry_reason(&error));
+    if matches!(reason, Some(Reason::NotInRegistry | Reason::NoImage)) {
         return Error::not_found(format!("{}: manifest unknown", error.message));
     }
     let error = Error { message: error.message.replace("(roost login)", "(docker login)"), ..error };
-    if error.message.contains("--insecure") {
+    if reason == Some(Reason::InsecureRegistry) {
         error.hint("an administrator allows that with: roost registry add <registry> --insecure")
     } else {
         error
@@ -100,4 +101,20 @@ pub async fn login(call: Call) -> Reply {
     let request = auth::login_request(&call.decode::<Value>().await?.value)?;
     call.client().post::<_, ()>(&format!("{}/login", path::REGISTRY), &request).await.map_err(explain)?;
     reply::ok(&json!({"Status": "Login Succeeded", "IdentityToken": ""}))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_is_adapted_by_its_reason_or_by_an_older_agents_sentence() {
+        for missing in [Error::failed("gone").with_reason(Reason::NotInRegistry), Error::failed("no image a:1 in registry r")] {
+            assert_eq!(explain(missing.clone()), Error::not_found(format!("{missing}: manifest unknown")));
+        }
+        for insecure in [Error::failed("no TLS").with_reason(Reason::InsecureRegistry), Error::failed("use --insecure")] {
+            assert!(explain(insecure).hint.is_some());
+        }
+        assert_eq!(explain(Error::failed("r does not answer")), Error::failed("r does not answer"));
+    }
 }

@@ -1,6 +1,6 @@
 //! The JSON messages in which Docker reports a pull, a push or a build.
 
-use api::{Error, image::ImageProgress};
+use api::{Error, error::FailedCommand, image::ImageProgress, legacy_messages};
 use serde_json::{Value, json};
 
 /// Returns the first twelve digits of a digest, or any other text as it is.
@@ -39,8 +39,8 @@ pub fn messages(progress: &ImageProgress, transfer: Option<[&str; 2]>) -> Vec<Va
 /// A failed `RUN` gets Docker's words, which tools look for, and its exit code, with which `docker build` exits.
 pub fn failure(error: &Error, text: &str) -> Value {
     let command = || {
-        let (step, code) = error.message.rsplit_once(" ended with exit code ")?;
-        let ((place, instruction), code) = (step.split_once(": ")?, code.parse::<i32>().ok()?);
+        let failed = error.part.as_ref().and_then(|part| part.command.clone());
+        let FailedCommand { place, instruction, exit_code: code } = failed.or_else(|| legacy_messages::failed_command(error))?;
         let command = instruction.split_once(' ')?.1;
         let shell = if command.starts_with(['[', '-']) { "" } else { "/bin/sh -c " };
         Some(
@@ -49,4 +49,21 @@ pub fn failure(error: &Error, text: &str) -> Value {
     };
     let detail = command().unwrap_or_else(|| json!({ "message": text }));
     json!({"error": detail["message"], "errorDetail": detail})
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use api::error::RequestPart;
+
+    #[test]
+    fn a_failed_command_gets_dockers_words_from_an_agent_of_any_release() {
+        let command = FailedCommand { place: "Dockerfile:2".to_owned(), instruction: "RUN exit 3".to_owned(), exit_code: 3 };
+        let coded = Error::failed("other words").with_part(RequestPart { command: Some(command), ..RequestPart::default() });
+        let message = "The command '/bin/sh -c exit 3' returned a non-zero code: 3 (Dockerfile:2)";
+        for error in [coded, Error::failed("Dockerfile:2: RUN exit 3 ended with exit code 3")] {
+            assert_eq!(failure(&error, "whole")["errorDetail"], json!({"code": 3, "message": message}));
+        }
+        assert_eq!(failure(&Error::failed("no base"), "whole")["error"], "whole");
+    }
 }

@@ -108,7 +108,7 @@ async fn put(client: &Client, stack: &Name, mut request: StackRequest, options: 
 async fn send(client: &Client, stack: &Name, request: StackRequest) -> Result<StackPlan> {
     if request.source.is_some() && check_size(stack, &request).is_ok() {
         match client.put(&path_of(stack), &request).await {
-            Err(error) if error.kind == Kind::Usage && error.message.contains("unknown field `source`") => {}
+            Err(error) if api::legacy_messages::is_stack_source_refused(&error) => {}
             answer => return answer,
         }
     }

@@ -1,7 +1,7 @@
 //! Classifies failed registry requests: chooses the error message, and decides whether a retry can help.
 
 use crate::error::Error;
-use model::error::sanitise_message;
+use model::{Reason, error::sanitise_message};
 use reqwest::StatusCode;
 use rustls::{AlertDescription, CertificateError};
 use std::{error::Error as StdError, io, time::Duration};
@@ -124,12 +124,16 @@ impl Failure {
     fn from_tls_error(peer: &str, error: &rustls::Error) -> Self {
         let text = match error {
             rustls::Error::InvalidMessage(_) => {
-                let error = Error::request(format!("{peer} does not speak TLS: allow plain HTTP with --insecure"));
+                let message = format!("{peer} does not speak TLS: allow plain HTTP with --insecure");
+                let error = Error::rejected(Reason::InsecureRegistry, message);
                 return Self { cause: Cause::NotTls, ..error.into() };
             }
-            rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::Other(_)) => format!(
-                "the certificate of {peer} is self-signed or from an unknown CA: skip the check with --insecure, or trust it: roost registry add {peer} --ca FILE"
-            ),
+            rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::Other(_)) => {
+                let message = format!(
+                    "the certificate of {peer} is self-signed or from an unknown CA: skip the check with --insecure, or trust it: roost registry add {peer} --ca FILE"
+                );
+                return Error::rejected(Reason::InsecureRegistry, message).into();
+            }
             rustls::Error::InvalidCertificate(CertificateError::Expired | CertificateError::ExpiredContext { .. }) => {
                 format!("the certificate of {peer} has expired, or this server's clock is wrong")
             }

@@ -28,7 +28,7 @@ use crate::{
 };
 use driver::image::Progress;
 use failure::{Attempt, Failure};
-use model::view::LoginRequest;
+use model::{Reason, view::LoginRequest};
 use oci_client::Reference;
 use reqwest::{
     Method, StatusCode, Url,
@@ -124,7 +124,7 @@ impl<'a> Registry<'a> {
     pub fn current_digest(&self) -> Result<Option<String>> {
         self.session.retry(Schedule::Lookup, |attempt| match self.manifest_reply(probe_method(attempt), self.target()) {
             Ok(reply) => Ok(reply.header(CONTENT_DIGEST).map(str::to_owned)),
-            Err(Failure { error: Error::Request(_), .. }) => Ok(None),
+            Err(Failure { error: Error::Request(_) | Error::Rejected(..), .. }) => Ok(None),
             Err(failure) => Err(failure),
         })
     }
@@ -202,7 +202,8 @@ impl<'a> Registry<'a> {
     fn require_found(&self, reply: Reply) -> Attempt<Reply> {
         match reply.status() {
             StatusCode::NOT_FOUND => {
-                Err(Error::request(format!("no image {} in registry {}", self.image(), self.reference.registry())).into())
+                let message = format!("no image {} in registry {}", self.image(), self.reference.registry());
+                Err(Error::rejected(Reason::NotInRegistry, message).into())
             }
             _ => self.require_success(reply),
         }

@@ -94,6 +94,7 @@ fn pulls_images_and_reports_missing_ones() {
     let error = store.store.pull(&registry.request("team/web:2"), &no_progress).unwrap_err();
     assert_eq!(error.message, format!("no image team/web:2 in registry {}", registry.address));
     assert!(!error.retryable);
+    assert_eq!(error.reason, Some(model::Reason::NotInRegistry));
     let error = store.store.pull(&registry.request("nobody"), &no_progress).unwrap_err();
     assert_eq!(error.message, format!("no image nobody:latest in registry {}", registry.address));
 }

@@ -14,7 +14,7 @@ use axum::{
 };
 use base::supervise::{Scope, block_on};
 use driver::{
-    Images,
+    DriverError, Images,
     build::IsCancelled,
     image::{Progress, PrunedContent},
 };
@@ -76,6 +76,11 @@ pub async fn load(State(ctx): AppState, ApiQuery(asked): ApiQuery<ImportQuery>, 
     })
 }
 
+/// Converts the failure of a request to a registry, and keeps its reason.
+fn registry_error(error: DriverError) -> Error {
+    Error { reason: error.reason, ..Error::failed(error.message) }
+}
+
 /// Handles `POST /v1/images:pull`: pulls an image from a registry.
 pub async fn pull(State(ctx): AppState, server::Body(asked): server::Body<PullRequest>) -> Result<Response, ApiError> {
     let name = normalise(&asked.image)?;
@@ -83,7 +88,7 @@ pub async fn pull(State(ctx): AppState, server::Body(asked): server::Body<PullRe
     stream_task(&ctx, move |progress| {
         let image = own.drivers.images.pull(&asked, progress).map_err(|error| match error.retryable {
             true => Error::failed(error.message).with_reason(Reason::Temporary),
-            false => Error::failed(error.message),
+            false => registry_error(error),
         })?;
         Ok(ImageProgress::Done { image: Box::new(register_image(&own, name, image)) })
     })
@@ -93,14 +98,14 @@ pub async fn pull(State(ctx): AppState, server::Body(asked): server::Body<PullRe
 pub async fn tags(State(ctx): AppState, server::Body(asked): server::Body<PullRequest>) -> Result<Json<Vec<String>>, ApiError> {
     let content = Arc::clone(&ctx.drivers.content);
     let tags = Scope::blocking(move || content.tags(&asked)).await.map_err(Error::failed)?;
-    tags.map(Json).map_err(|error| ApiError(Error::failed(error.message)))
+    tags.map(Json).map_err(|error| ApiError(registry_error(error)))
 }
 
 /// Handles `POST /v1/images:check`: returns a tag's digest in the registry if it differs from the known one.
 pub async fn check(State(ctx): AppState, server::Body(asked): server::Body<TagCheck>) -> Result<Json<Option<String>>, ApiError> {
     let content = Arc::clone(&ctx.drivers.content);
     let digest = Scope::blocking(move || content.changed(&asked.pull, &asked.known)).await.map_err(Error::failed)?;
-    digest.map(Json).map_err(|error| ApiError(Error::failed(error.message)))
+    digest.map(Json).map_err(|error| ApiError(registry_error(error)))
 }
 
 /// Handles `POST /v1/images:bootstrap`: creates an image of a Linux distribution.
@@ -114,7 +119,7 @@ pub async fn bootstrap(State(ctx): AppState, server::Body(asked): server::Body<B
 pub async fn push(State(ctx): AppState, server::Body(asked): server::Body<PushRequest>) -> Result<Response, ApiError> {
     let content = Arc::clone(&ctx.drivers.content);
     let pushed = move |progress: Progress<'_>| {
-        let digest = content.push(&asked, progress).map_err(|error| Error::failed(error.message))?;
+        let digest = content.push(&asked, progress).map_err(registry_error)?;
         Ok(ImageProgress::Pushed { digest })
     };
     stream_task(&ctx, pushed)
@@ -124,7 +129,7 @@ pub async fn push(State(ctx): AppState, server::Body(asked): server::Body<PushRe
 pub async fn login(State(ctx): AppState, server::Body(asked): server::Body<LoginRequest>) -> Result<Json<()>, ApiError> {
     let content = Arc::clone(&ctx.drivers.content);
     let told = Scope::blocking(move || content.login(&asked)).await.map_err(Error::failed)?;
-    told.map(Json).map_err(|error| Error::failed(error.message).into())
+    told.map(Json).map_err(|error| ApiError(registry_error(error)))
 }
 
 /// Handles `POST /v1/images/{digest}/fetch`: fetches a redundant copy of an image from a server that has it.

@@ -79,13 +79,14 @@ pub fn run<T>(session: &BuildSession<'_>, command: &Command<'_>, then: impl FnOn
     let way = open_network(session, command.run, id, &work)?;
     let ended = run_container(session, &pod_run(&pod, way, &command, &prepared)?, command.on_line)?;
     if ended.code != Some(0) {
+        let exit_code = ended.code.filter(|_| ended.message.is_none());
         let how = match (ended.code, ended.message) {
             (_, Some(message)) => format!("failed: {message}"),
             (Some(code), None) => format!("ended with exit code {code}"),
             (None, None) => "ended with an unknown exit code".to_owned(),
         };
         let (place, line, command) = (command.place.to_owned(), command.line, command.text.to_owned());
-        return Err(Error::Command { place, line, command, how, last: ended.last });
+        return Err(Error::Command { place, line, command, how, exit_code, last: ended.last });
     }
     let upper = session.builder.drivers.inspect.writable_layer(id, None)?;
     let upper = upper.ok_or_else(|| Error::Invalid("the command's writable layer no longer exists".to_owned()))?;
