@@ -103,8 +103,17 @@ impl<'a> Context<'a> {
 
     /// Records a warning, unless the same message was already given.
     pub fn warn(&mut self, at: &Position, message: String) {
-        if self.reported.insert(message.clone()) {
-            self.warnings.push(Warning { at: at.clone(), message });
+        self.record(Warning { at: at.clone(), message, is_unset_variable: false });
+    }
+
+    /// Like [`Self::warn`], for a variable that is not set.
+    pub fn warn_of_unset_variable(&mut self, at: &Position, message: String) {
+        self.record(Warning { at: at.clone(), message, is_unset_variable: true });
+    }
+
+    fn record(&mut self, warning: Warning) {
+        if self.reported.insert(warning.message.clone()) {
+            self.warnings.push(warning);
         }
     }
 

@@ -56,6 +56,8 @@ impl fmt::Display for Position {
 pub struct Warning {
     pub at: Position,
     pub message: String,
+    /// Whether a variable is not set, and has been replaced by nothing.
+    pub is_unset_variable: bool,
 }
 
 impl fmt::Display for Warning {

@@ -19,7 +19,7 @@ impl Report {
     pub fn note(&mut self, at: &Position, message: impl Into<String>) {
         let message = message.into();
         if self.seen.insert(message.clone()) {
-            self.notes.push(Warning { at: at.clone(), message });
+            self.notes.push(Warning { at: at.clone(), message, is_unset_variable: false });
         }
     }
 

@@ -88,7 +88,7 @@ impl Expansion<'_, '_> {
         } else {
             format!("the variable {} is not set, so it is empty", self.at.quote(name))
         };
-        self.context.warn(self.at, message);
+        self.context.warn_of_unset_variable(self.at, message);
         Ok(())
     }
 

@@ -6,7 +6,7 @@ use crate::{
     context::{Connection, Context, Reply, append},
     difference,
 };
-use api::{Error, Kind, Result, collections::CollectMap as _};
+use api::{Error, Kind, Result, collections::CollectMap as _, view::ChangeWarning};
 use axum::{
     http::StatusCode,
     response::{Html, IntoResponse as _, Response},
@@ -116,7 +116,9 @@ async fn preview(cx: &Context, action: &Action, change: &Change) -> Result<Vec<B
     } else {
         let summary = value["summary"].as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned);
         let is_unchanged = value["unchanged"] == true;
-        let (remarks, steps): (Vec<_>, Vec<_>) = summary.partition(|line| is_unchanged || line.starts_with("warning: "));
+        let warned: Vec<ChangeWarning> = api::json::from_value(&value["warnings"]).unwrap_or_default();
+        let warned = Vec::from_iter(warned.iter().map(ToString::to_string));
+        let (remarks, steps): (Vec<_>, Vec<_>) = summary.partition(|line| is_unchanged || warned.contains(line));
         heading.lines.extend(remarks);
         let mut lines = Vec::from_iter(steps.iter().map(|step| format!("{} {step}", sign(action))));
         lines.extend(match &change.difference {

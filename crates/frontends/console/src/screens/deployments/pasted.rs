@@ -12,7 +12,7 @@ use api::{
 };
 use base::supervise::Scope;
 use compose::{
-    Files, Options, Position, Variables,
+    Files, Options, Position, Variables, Warning,
     limits::{Budget, Size, TEXT_BYTES_MAX, VALUES_MAX},
     translate::{self, FileInfo, LocalFiles},
 };
@@ -50,13 +50,15 @@ pub struct Loaded {
     /// The names that the stack has to reserve.
     pub names: Option<StackNames>,
     pub notes: Vec<String>,
+    /// The notes about variables that are not set.
+    pub unset_variables: Vec<Warning>,
 }
 
 /// Reads the variables as `roost compose` reads a `.env` file, and returns them with the warnings.
-fn read_variables(text: &str) -> Result<(Variables, Vec<String>)> {
+fn read_variables(text: &str) -> Result<(Variables, Vec<Warning>)> {
     let mut warnings = Vec::new();
     let variables = compose::read_env_text(text, VARIABLES_NAME, &mut warnings)?;
-    Ok((variables, warnings.iter().map(ToString::to_string).collect()))
+    Ok((variables, warnings))
 }
 
 /// Refuses a file whose aliases expand beyond [`EXPANDED_MAX`]. Other errors are left to the loader of its format.
@@ -92,7 +94,8 @@ impl Pasted {
             is_compose |= manifest::detect_format(&file.text, &file.name)? == Format::Compose;
         }
         let mut loaded = if is_compose { self.parse_compose()? } else { self.parse_manifests()? };
-        loaded.notes.extend(warnings);
+        loaded.notes.extend(warnings.iter().map(ToString::to_string));
+        loaded.unset_variables.extend(warnings.into_iter().filter(|warning| warning.is_unset_variable));
         if loaded.objects.is_empty() {
             return Err(Error::usage("the file defines no objects"));
         }
@@ -138,6 +141,7 @@ impl Pasted {
             externals: translation.external_objects(),
             names: translation.new_names,
             notes,
+            unset_variables: warnings.into_iter().filter(|warning| warning.is_unset_variable).collect(),
         })
     }
 
@@ -160,7 +164,7 @@ impl Pasted {
             }
             objects.extend(namespace.objects);
         }
-        Ok(Loaded { objects, externals: Vec::new(), names: None, notes })
+        Ok(Loaded { objects, externals: Vec::new(), names: None, notes, unset_variables: Vec::new() })
     }
 }
 
@@ -258,6 +262,8 @@ mod tests {
         let loaded = pasted("services: {web: {image: 'web:${TAG}${PATH}'}}").load().await.unwrap();
         assert!(loaded.objects.iter().any(|object| object.spec["template"]["containers"][0]["image"]["name"] == "web:2"));
         assert!(loaded.notes.concat().contains("PATH"), "{:?}", loaded.notes);
+        assert!(matches!(&loaded.unset_variables[..], [unset] if unset.message.contains("PATH")), "{:?}", loaded.notes);
+        assert!(read_variables("A=pa$word").unwrap().1[0].is_unset_variable);
         assert!(pasted("secrets: {key: {env: TAG}}").parse().is_ok());
         assert_refused("secrets: {key: {env: PATH}}", "is not set");
         let error = read_variables("A=1\nhunter 2!").unwrap_err().message;

@@ -134,9 +134,8 @@ async fn load(cx: &Context, source: StackSource) -> Result<(StackRequest, Vec<St
     let pasted = Pasted { stack, names, project: cx.project.clone(), source: source.clone(), variables: Default::default() };
     let loaded = pasted.load().await?;
     // An edit must not empty a value that the command line took from a shell, and a `$` must not shorten a password.
-    let is_loss = |note: &&String| note.contains(" is not set") && (cx.flag("edit") || note.starts_with(VARIABLES_NAME));
-    if let Some(unset) = loaded.notes.iter().find(is_loss) {
-        return Err(Error::usage(unset).hint("give its value under Variables, or write NAME= there for an empty one"));
+    if let Some(unset) = loaded.unset_variables.iter().find(|unset| cx.flag("edit") || &*unset.at.file == VARIABLES_NAME) {
+        return Err(Error::usage(unset.to_string()).hint("give its value under Variables, or write NAME= there for an empty one"));
     }
     let (objects, external, names) = (loaded.objects, loaded.externals, loaded.names);
     Ok((StackRequest { objects, external, names, source: Some(source), ..StackRequest::default() }, loaded.notes))
