@@ -1,5 +1,5 @@
 //! Checks the repository's rules: allowed imports, module cycles, size limits, banned code, undeclared files, licences,
-//! unscoped reads, the encoding of responses and outdated documents.
+//! unscoped reads, the encoding of responses, matches on the text of messages and outdated documents.
 //!
 //! Each rule is a function from the [`workspace::Workspace`] to a list of [`finding::Finding`]s. The [`ratchet`] then filters out the
 //! known violations, whose list may only shrink.
@@ -11,6 +11,7 @@ mod finding;
 mod http;
 mod imports;
 mod licences;
+mod message_text;
 mod modules;
 mod ratchet;
 mod responses;
@@ -88,6 +89,8 @@ pub fn run(root: &Path, mode: Mode) -> Result<Report> {
     let classes = std::fs::read_to_string(root.join(responses::fields::LIST)).unwrap_or_default();
     findings.extend(responses::fields::check(&workspace, &classes));
     findings.extend(responses::bypasses::check(&workspace));
+    let patterns = std::fs::read_to_string(root.join(message_text::LIST)).unwrap_or_default();
+    findings.extend(message_text::check(&workspace, &patterns));
     findings.extend(licences::check(root)?);
     let ratchet = Ratchet::read(root)?;
     let mut judged = match mode {

@@ -354,3 +354,16 @@ fn sizes_are_reported() {
     1 functions: median 3 lines, 90th percentile 3, largest 3 (crates/core/api/src/lib.rs: one)
     ");
 }
+
+#[test]
+fn only_the_module_for_older_releases_matches_on_a_message() {
+    let reader = "//! Reads.\n\npub fn is_full(error: &Error) -> bool {\n    error.message.contains(\"full\")\n}\n";
+    let of_rule = |path: &str| -> Vec<String> {
+        let found = findings(&[("crates/core/model/Cargo.toml", "[package]\nname = \"model\"\n"), (path, reader)]);
+        found.into_iter().filter(|one| one.contains("this matches on")).collect()
+    };
+    let found = of_rule("crates/core/model/src/lib.rs");
+    assert!(matches!(&found[..], [one] if one.starts_with("crates/core/model/src/lib.rs:4: ")), "{found:?}");
+    assert_eq!(of_rule("crates/core/model/src/legacy_messages.rs"), NONE);
+    assert_eq!(of_rule("crates/core/model/tests/errors.rs"), NONE);
+}
