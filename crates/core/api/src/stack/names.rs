@@ -1,6 +1,8 @@
 //! Which Compose project a stack stands for, and which of its keys each object stands for. Different names in Compose files can
 //! have the same form as a DNS label. The record outlives the stack for as long as its data does.
 
+pub use crate::spec::SERVICE_LABEL;
+
 use crate::reader::content;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -10,8 +12,6 @@ use std::collections::{BTreeMap, BTreeSet};
 pub const KEY_PREFIX: &str = "stack-names/";
 /// The label of jobs and volumes that holds the stack's name.
 pub const PROJECT_LABEL: &str = "com.docker.compose.project";
-/// The label of a job that holds the name of its first service.
-pub const SERVICE_LABEL: &str = "com.docker.compose.service";
 
 /// The names that a stack has reserved.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -58,7 +58,7 @@ pub(crate) use ports::{is_one_port, one_port};
 pub use rebalancing::{InstanceMove, Rebalancing};
 pub use revisions::{JobRevision, JobSettings};
 pub use service_tags::{invalid_tags, oversized_tags};
-pub use stack_scope::{Isolation, StackScope};
+pub use stack_scope::{Isolation, SERVICE_LABEL, StackScope, StackService};
 pub use start_order::{Condition, StartDependency};
 pub use taint::{Taint, TaintEffect, Toleration};
 pub use task::{CatchUp, Overlap, Run, Schedule, SkippedRun, TaskRules, Timetable};

@@ -15,6 +15,20 @@ pub struct StackScope {
     pub names: Vec<String>,
 }
 
+/// The label in which a template stores the name of its first service. Docker's tools read it too.
+pub const SERVICE_LABEL: &str = "com.docker.compose.service";
+
+/// The service of a stack that a pod runs.
+///
+/// The replicas of a service have the names `<stack>-<service>-<number>`, and join the network `<stack>-default` if it exists
+/// without an owner. The anonymous volumes of a stack's services stay on one server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StackService<'a> {
+    pub stack: &'a Name,
+    /// The service's name in the stack's files.
+    pub name: &'a str,
+}
+
 /// The isolation group of a pod in the default network. Pods of different groups reach each other there only at published ports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]

@@ -3,7 +3,7 @@
 use super::{
     Attachment, BundleMount, CheckTiming, ContainerKind, CopiedVolume, DnsOptions, Foreground, HealthCheck, HostNamespaces,
     ImageRef, InstanceName, Limits, Logging, Mount, NetworkMode, OnChange, Privileges, Probe, Probes, ProjectedFile,
-    PublishedPort, Restart, StackScope, StartDependency, Tuning, Variable, is_default,
+    PublishedPort, Restart, SERVICE_LABEL, StackScope, StackService, StartDependency, Tuning, Variable, is_default,
 };
 use crate::{
     collections::CollectMap as _,
@@ -157,6 +157,13 @@ impl PodTemplate {
         let sidecars = others.iter().filter(|container| container.sidecar).map(|container| amount(&container.limits));
         let alone = first.iter().map(|container| amount(&container.limits)).max().unwrap_or_default();
         others.iter().map(|container| amount(&container.limits)).sum::<N>().max(sidecars.chain([alone]).sum())
+    }
+    /// Returns the service of a stack that the pod runs, if any.
+    ///
+    /// The setting is stored as [`SERVICE_LABEL`]. A field of its own would change every stored template of a Compose project,
+    /// and so replace its instances. Release 0.2.0 would also reject or drop that field.
+    pub fn service(&self) -> Option<StackService<'_>> {
+        Some(StackService { stack: &self.stack.as_ref()?.name, name: self.labels.get(SERVICE_LABEL)?.as_str() })
     }
     /// Names of the volumes that its containers mount.
     pub fn volumes(&self) -> impl Iterator<Item = &str> {
@@ -414,5 +421,22 @@ impl ContainerTemplate {
     pub fn check(&self) -> Option<&HealthCheck> {
         let given = self.health.as_ref().or(self.image_health.as_ref());
         given.filter(|check| check.probe != Probe::Off && !self.init_container)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stored_template_is_a_service_only_with_its_stack_and_its_label() {
+        let service = |rest: &str| {
+            let text = format!(r#"{{"containers": [{{"name": "main", "image": {{"name": "web"}}}}], {rest}}}"#);
+            let template: PodTemplate = crate::json::from_str(&text).unwrap();
+            template.service().map(|service| format!("{} {}", service.stack, service.name))
+        };
+        let (stack, label) = (r#""stack": {"name": "shop"}"#, r#""labels": {"com.docker.compose.service": "my_web"}"#);
+        assert_eq!(service(&format!("{stack}, {label}")).as_deref(), Some("shop my_web"));
+        assert_eq!([service(stack), service(label)], [None, None]);
     }
 }

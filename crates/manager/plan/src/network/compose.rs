@@ -6,20 +6,13 @@ use api::{
     ClusterState, Name,
     object::ObjectRef,
     resource::Kind,
-    spec::{Attachment, NetworkMode, PodTemplate},
+    spec::{Attachment, NetworkMode, PodTemplate, StackService},
 };
-
-const SERVICE_LABEL: &str = "com.docker.compose.service";
-
-/// Returns the stack and the Compose service that a template belongs to.
-pub(crate) fn service_of(template: &PodTemplate) -> Option<(&Name, &str)> {
-    Some((&template.stack.as_ref()?.name, template.labels.get(SERVICE_LABEL)?.as_str()))
-}
 
 /// Returns the name that Docker gives to a replica's container, with `-` for `_`.
 pub(crate) fn container_name(template: &PodTemplate, slot: u32) -> Option<String> {
-    let (stack, service) = service_of(template)?;
-    Some(format!("{}-{service}-{slot}", stack.local()).replace('_', "-").to_ascii_lowercase())
+    let StackService { stack, name } = template.service()?;
+    Some(format!("{}-{name}-{slot}", stack.local()).replace('_', "-").to_ascii_lowercase())
 }
 
 /// Returns the network that a service joins on a server although its template does not list it.
@@ -28,7 +21,7 @@ pub(crate) fn container_name(template: &PodTemplate, slot: u32) -> Option<String
 /// is created without an owner, and the first project's services must be found in it.
 pub(crate) fn implied_attachment(state: &ClusterState, template: &PodTemplate, server: &Name) -> Option<Attachment> {
     let has_room = template.network == NetworkMode::Cluster && template.attachments.len() < Attachment::MAX_PER_POD;
-    let (stack, _) = service_of(template).filter(|_| has_room)?;
+    let stack = template.service().filter(|_| has_room)?.stack;
     let name = Name::parse("network", &format!("{stack}-default")).ok()?;
     let spec = network::by_name(state, &name)?;
     let has_owner = state.metadata_of(&ObjectRef::new(Kind::Network, &name)).is_some_and(|metadata| metadata.owner.is_some());

@@ -3,7 +3,7 @@
 //! *Invariant:* a workload that is left out is one that planning from scratch would leave unchanged. A rule that makes a settled
 //! workload depend on more of the cluster state must be added here.
 
-use crate::{network::compose, planner::changes::Changes, storage::locality, workload::template::templates};
+use crate::{planner::changes::Changes, storage::locality, workload::template::templates};
 use api::{ClusterState, Name, cluster::state::Baseline, plan::WorkloadId, resource::Kind, spec::JobSpec};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,7 +29,7 @@ pub(crate) fn workloads_to_plan(state: &ClusterState) -> Scope {
         !old.records.is_same(&state.records) && old.records.of_kind(Kind::Network).ne(state.records.of_kind(Kind::Network));
     if has_new_networks {
         scope.extend(jobs_where(state, |spec| {
-            templates(spec).any(|template| !template.attachments.is_empty() || compose::service_of(template).is_some())
+            templates(spec).any(|template| !template.attachments.is_empty() || template.service().is_some())
         }));
         let attached = state.containers.values().filter(|spec| !spec.template.attachments.is_empty());
         scope.extend(attached.map(|spec| WorkloadId::Container(spec.name.clone())));

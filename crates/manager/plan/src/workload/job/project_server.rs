@@ -3,7 +3,6 @@
 
 use super::{Cause, Draft, Need};
 use crate::{
-    network::compose::service_of,
     planner::cluster_view::ClusterView,
     schedule::{SchedulingContext, Slot, fit},
     storage::locality::{has_anonymous_volumes, has_data, new_volumes::data_servers},
@@ -22,7 +21,7 @@ impl Draft<'_> {
     ) -> Option<usize> {
         let (spec, state) = (self.spec, view.state);
         let is_free = need.cause == Cause::New && slot.homes.is_empty() && context.request.topology.is_empty();
-        let (stack, _) = service_of(&spec.template).filter(|_| is_free && spec.count == 1 && !spec.placement.global)?;
+        let stack = spec.template.service().filter(|_| is_free && spec.count == 1 && !spec.placement.global)?.stack;
         if !has_anonymous_volumes(state, &spec.template) {
             return None;
         }
@@ -39,7 +38,7 @@ fn servers_with_data<'a>(state: &'a ClusterState, stack: &Name) -> BTreeSet<&'a 
     let later = state.jobs.range::<_, str>((Bound::Excluded(stack.as_str()), Bound::Unbounded));
     let named = later.take_while(|(name, _)| name.as_str().starts_with(stack.as_str())).map(|(_, job)| job);
     let mut servers = BTreeSet::new();
-    for job in named.filter(|job| service_of(&job.template).is_some_and(|(own, _)| own == stack) && job.count == 1) {
+    for job in named.filter(|job| job.template.service().is_some_and(|own| own.stack == stack) && job.count == 1) {
         servers.extend(data_servers(state, job).into_keys());
         if let ([server], true) = (job.placement.servers.as_slice(), has_data(state, &job.template)) {
             servers.insert(server);
