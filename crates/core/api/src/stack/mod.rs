@@ -7,6 +7,7 @@ pub mod names;
 mod plan;
 mod power;
 mod request;
+pub mod services;
 mod site;
 mod source;
 

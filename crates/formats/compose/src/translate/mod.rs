@@ -18,12 +18,12 @@ mod storage;
 mod tests;
 mod verdicts;
 
+pub use api::stack::services::references;
 pub use build::{ImageBuild, builds};
 pub use local_files::{FileImage, FileInfo, FileKind, LocalFiles};
 pub use names::{MEMBERS_LABEL, PROJECT_LABEL, SERVICE_LABEL, image_of, services_of, stack_name};
 pub use reservations::{is_other_project, stack_names};
-pub use selection::references;
-pub use storage::{Destination, Place, SKIPPED, is_directory_volume};
+pub use storage::{Destination, Place, SKIPPED};
 
 use crate::{
     Position, Project, Warning,

@@ -1,23 +1,18 @@
 //! Derives the names of objects, which are DNS labels, from Compose's names, which may have `_`, `.` and capitals.
 
 use crate::Project;
-use api::{Name, Result, primitives::name::NAME_MAX, spec::PodTemplate};
+use api::{Name, Result, primitives::name::NAME_MAX};
 use sha2::{Digest, Sha256};
 
-pub use api::stack::names::{PROJECT_LABEL, SERVICE_LABEL};
-
-/// The label of a job that lists its further services, separated by spaces and in the order of their containers.
-pub const MEMBERS_LABEL: &str = "roost.compose.members";
+pub use api::stack::{
+    names::{PROJECT_LABEL, SERVICE_LABEL},
+    services::{MEMBERS_LABEL, services_of},
+};
 
 /// The number of hexadecimal digits that tell similar names apart.
 const SUFFIX_DIGITS: usize = 8;
 /// The number of hexadecimal digits of the digest in the name of an uploaded file.
 const CONTENT_DIGITS: usize = 12;
-
-/// Returns the services that a job runs, in the order of their containers. A job that is not from a Compose file has none.
-pub fn services_of(template: &PodTemplate) -> impl Iterator<Item = &str> {
-    [SERVICE_LABEL, MEMBERS_LABEL].into_iter().filter_map(|key| template.labels.get(key)).flat_map(|names| names.split(' '))
-}
 
 /// Returns the name of a project's stack.
 pub fn stack_name(project: &str) -> Result<Name> {

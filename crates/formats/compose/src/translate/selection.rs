@@ -6,17 +6,9 @@ use api::{
     collections::CollectMap as _,
     object::{ObjectKind, ObjectRef},
     resource::Kind,
-    spec::PodTemplate,
+    stack::services::references,
 };
 use std::collections::{BTreeMap, BTreeSet};
-
-/// Returns the volumes, networks, configs and secrets that a template uses.
-pub fn references(template: &PodTemplate) -> impl Iterator<Item = ObjectRef> {
-    let files = template.containers.iter().flat_map(|container| &container.files).filter_map(|file| file.from.resource());
-    let networks = template.attachments.iter().map(|attachment| (Kind::Network, &attachment.network));
-    let volumes = template.volumes().map(|name| ObjectRef::new(ObjectKind::Volume, name));
-    files.chain(networks).map(|(kind, name)| ObjectRef::new(kind, name)).chain(volumes)
-}
 
 impl Job {
     /// Whether the job has a container for this service.

@@ -14,7 +14,6 @@ mod servers;
 mod upload;
 
 pub(super) use declared::secret_content;
-pub use owned::is_directory_volume;
 pub(super) use places::Fallback;
 pub use places::{Destination, Place};
 pub use upload::SKIPPED;

@@ -2,7 +2,7 @@
 
 use super::{Translator, path_in_name};
 use crate::{Position, Project, model::MountKind, syntax::paths};
-use api::Result;
+use api::{Result, stack::services::is_directory_volume};
 use std::collections::BTreeSet;
 
 fn anonymous_name(project: &Project, service: &str, target: &str) -> String {
@@ -21,12 +21,6 @@ pub(super) fn name_anonymous(translator: &Translator, service: &str, target: &st
         return Err(at.error("this anonymous volume would get the name of a declared one; mount a named volume here"));
     }
     Ok(name)
-}
-
-/// Whether a volume of a project has the form of name that a relative directory gets, with any spelling of the project's name.
-pub fn is_directory_volume(project: &str, volume: &str) -> bool {
-    let rest = volume.get(project.len()..).and_then(|rest| rest.strip_prefix("_dir"));
-    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('_'))
 }
 
 impl Project {

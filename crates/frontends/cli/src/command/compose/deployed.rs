@@ -2,12 +2,14 @@
 
 use crate::command::job::whole_job;
 use api::{
-    Error, Kind, Name, Result,
+    Kind, Name, Result,
     object::{ObjectKind, ObjectRef},
-    stack::{self, StackView},
+    stack::{
+        self, StackView,
+        services::{no_service, service_names},
+    },
     view::JobView,
 };
-use compose::translate::services_of;
 use futures_util::future::join_all;
 use std::collections::BTreeSet;
 use wire::client::Client;
@@ -26,26 +28,7 @@ pub struct Deployed {
 
 /// Returns the services of a job. A job that is not from a Compose file counts as a service of the same name.
 pub fn services(job: &JobView) -> Vec<&str> {
-    let own: Vec<&str> = services_of(&job.spec.template).collect();
-    if own.is_empty() { vec![job.spec.name.as_str()] } else { own }
-}
-
-pub fn reference(job: &JobView) -> ObjectRef {
-    ObjectRef::new(ObjectKind::Job, &job.spec.name)
-}
-
-/// Returns the objects that exist only for a job.
-pub fn objects_of(job: &JobView) -> [ObjectRef; 2] {
-    [reference(job), ObjectRef::new(api::resource::Kind::Autoscaler, &job.spec.name)]
-}
-
-/// Fails if removing the jobs of the named services would also remove a service that is not named.
-pub fn check_whole_pods(jobs: &[&JobView], named: &[String]) -> Result<()> {
-    let mut all = jobs.iter().flat_map(|job| services(job));
-    all.find(|service| !named.is_empty() && named.iter().all(|own| own != service)).map_or(Ok(()), |other| {
-        Err(Error::conflict(format!("this would also remove {other}, which shares a pod through network_mode"))
-            .hint(format!("name {other} too, or take the service out of the files and run: roost compose up -d")))
-    })
+    service_names(&job.spec)
 }
 
 impl Deployed {
@@ -89,10 +72,8 @@ impl Deployed {
 
     /// Returns the job that runs a service.
     pub fn job_of(&self, service: &str) -> Result<&JobView> {
-        self.jobs.iter().find(|job| services(job).contains(&service)).ok_or_else(|| {
-            let missing = Error::not_found(format!("the stack {} runs no service {service}", self.name));
-            missing.hint("create it with: roost compose up -d").suggest(service, self.jobs.iter().flat_map(services))
-        })
+        let found = self.jobs.iter().find(|job| services(job).contains(&service));
+        found.ok_or_else(|| no_service(&self.name, service, self.jobs.iter().flat_map(services)))
     }
 
     /// Returns the jobs of these services, or all jobs if none is named.

@@ -2,7 +2,7 @@
 
 use super::{
     Session, containers,
-    deployed::{self, Deployed, check_whole_pods, objects_of},
+    deployed::{self, Deployed},
     disk::Disk,
     load, names, refuse, state,
 };
@@ -12,14 +12,17 @@ use api::{
     object::{ObjectKind, ObjectRef},
     path,
     resource::Kind,
-    stack::{StackObject, StackRequest},
+    stack::{
+        StackObject, StackRequest,
+        services::{check_whole_pods, is_directory_volume, objects_of},
+    },
     view::{ChangeSummary, JobView, VolumeView},
     volume::anonymous::Slot,
 };
 use clap::Args;
 use compose::{
     Project,
-    translate::{self, PROJECT_LABEL, Translation, is_directory_volume, references},
+    translate::{self, PROJECT_LABEL, Translation, references},
 };
 use std::collections::BTreeSet;
 
@@ -113,7 +116,7 @@ impl<'a> Down<'a> {
                 message::note(&format!("the service {} stays, because {why}", services[0]));
             }
         }
-        check_whole_pods(&selected, &self.args.services)?;
+        check_whole_pods(selected.iter().flat_map(|job| deployed::services(job)), &self.args.services)?;
         Ok((selected, orphans))
     }
 
@@ -163,7 +166,8 @@ impl<'a> Down<'a> {
 
     /// Returns the objects that go with these jobs and volumes. The manager keeps those that something still uses.
     fn removed(&self, jobs: &[&JobView], volumes: &[VolumeView]) -> BTreeSet<ObjectRef> {
-        let mut all: BTreeSet<_> = jobs.iter().flat_map(|job| references(&job.spec.template).chain(objects_of(job))).collect();
+        let mut all: BTreeSet<_> =
+            jobs.iter().flat_map(|job| references(&job.spec.template).chain(objects_of(&job.spec.name))).collect();
         if self.args.services.is_empty() {
             all.extend(self.translation.iter().flat_map(|own| &own.resources).map(StackObject::reference));
             all.extend(self.stack.objects.iter().filter(|_| self.project.is_none()).cloned());
@@ -257,7 +261,7 @@ pub async fn run(session: &Session, args: DownArgs) -> Result<u8> {
     }
     if args.volumes && !session.dry_run {
         // Orphans go first, so that they keep their anonymous volumes.
-        down.remove(|object| orphans.iter().any(|job| objects_of(job).contains(object)), false).await?;
+        down.remove(|object| orphans.iter().any(|job| objects_of(&job.spec.name).contains(object)), false).await?;
     }
     let removed = down.removed(&jobs, &volumes);
     let is_workload =

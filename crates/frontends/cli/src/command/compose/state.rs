@@ -10,7 +10,10 @@ use api::{
     Error, Name, Result, Span,
     object::{ObjectKind, ObjectRef},
     path,
-    stack::{PowerAction, StackPowerRequest, StackPowerResult, StackRequest},
+    stack::{
+        PowerAction, StackPowerRequest, StackPowerResult, StackRequest,
+        services::{check_whole_pods, objects_of},
+    },
     view::{ContainerView, InstanceState, JobView},
 };
 use clap::Args;
@@ -246,7 +249,7 @@ pub async fn remove(session: &Session, args: RmArgs) -> Result<u8> {
         message::note("there is no stopped service to remove");
         return Ok(0);
     }
-    deployed::check_whole_pods(&jobs, &args.named.services)?;
+    check_whole_pods(jobs.iter().flat_map(|job| deployed::services(job)), &args.named.services)?;
     if !args.force && !session.dry_run {
         let what = format!("this removes {}", jobs.iter().flat_map(|job| deployed::services(job)).collect::<Vec<_>>().join(", "));
         if !terminal::is_interactive() {
@@ -255,7 +258,7 @@ pub async fn remove(session: &Session, args: RmArgs) -> Result<u8> {
         message::note(&what);
         stack_client::ask_to_continue().await?;
     }
-    let mut removed: Vec<ObjectRef> = jobs.iter().flat_map(|job| deployed::objects_of(job)).collect();
+    let mut removed: Vec<ObjectRef> = jobs.iter().flat_map(|job| objects_of(&job.spec.name)).collect();
     if let Some(project) = target.project.as_ref().filter(|_| args.volumes) {
         let anonymous =
             jobs.iter().flat_map(|job| deployed::services(job)).flat_map(|service| project.anonymous_volumes(service));

@@ -17,7 +17,7 @@ use api::{
     Error, Name, Result, Span,
     object::{ObjectKind, ObjectRef},
     resource::Kind,
-    stack::{PowerAction, StackPowerRequest, StackStartRules},
+    stack::{PowerAction, StackPowerRequest, StackStartRules, services::objects_of},
     view::{JobView, PullPolicy},
 };
 use clap::Args;
@@ -226,7 +226,7 @@ impl Change {
                     "warning: the files no longer have the service {service}; remove it with --remove-orphans"
                 ));
             }
-            let own = [deployed::reference(job), ObjectRef::new(Kind::Autoscaler, &job.spec.name)];
+            let own = objects_of(&job.spec.name);
             kept.extend(references(&job.spec.template).chain(own));
         }
         let is_managed =
