@@ -1,6 +1,7 @@
 //! Stacks: named sets of objects that are applied from files as one revision.
 
 pub mod directories;
+mod down;
 pub mod generated;
 pub mod git;
 pub mod names;
@@ -11,6 +12,7 @@ pub mod services;
 mod site;
 mod source;
 
+pub use down::{ComposeFiles, ComposeService, StackDownPlan, StackDownRequest};
 pub use plan::{Action, FieldChange, ObjectChange, StackPlan};
 pub use power::{PowerAction, StackPowerRequest, StackPowerResult, StackStartRules};
 pub use request::{

@@ -19,10 +19,10 @@ use api::{
     error::printable,
     object::{ObjectKind, ObjectRef},
     operation::{OperationState, OperationView},
-    resource,
+    path, resource,
     spec::limits::REQUEST_BODY,
     stack::{self, Action, CONFIRM_STEP, ObjectChange, StackPlan, StackRequest, StackView, UndoRequest},
-    view::PullPolicy,
+    view::{PullPolicy, Version},
 };
 use std::collections::BTreeSet;
 use wire::client::Client;
@@ -133,10 +133,7 @@ pub async fn delete(client: &Client, stack: &Name, options: &Options) -> Result<
     let is_shown = asks && agree_to_data_loss(&client.delete(&path(true), &()).await?, options).await?;
     let plan: StackPlan = client.delete(&path(false), &()).await?;
     if !is_shown {
-        // The result names the objects that are kept.
-        let changes =
-            plan.changes.iter().filter(|change| !options.is_compose || change.action != Action::Keep).cloned().collect();
-        print_plan(&StackPlan { changes, ..plan.clone() }, options)?;
+        print_plan(&plan, options)?;
     }
     finish(client, &plan, options).await
 }
@@ -285,7 +282,7 @@ async fn follow(client: &Client, stack: &Name, id: &str, until: Until) -> Result
 }
 
 /// Waits for the operation of an accepted plan, and reports how it has ended.
-async fn finish(client: &Client, plan: &StackPlan, options: &Options) -> Result<u8> {
+pub async fn finish(client: &Client, plan: &StackPlan, options: &Options) -> Result<u8> {
     let stack = &plan.stack;
     let Some(id) = &plan.operation else {
         message::done(&plan::summary(plan));
@@ -317,6 +314,25 @@ async fn finish(client: &Client, plan: &StackPlan, options: &Options) -> Result<
 /// Waits until the operation that changes a stack has ended, and returns the exit code.
 pub async fn wait(client: &Client, stack: &Name, id: &str, timeout: Option<Span>) -> Result<u8> {
     report(client, stack, &follow(client, stack, id, Until::end(timeout)).await?).await
+}
+
+/// Like [`wait`], but prints only the progress.
+pub async fn wait_quietly(client: &Client, stack: &Name, id: &str) -> Result<()> {
+    result_of(&follow(client, stack, id, Until::end(None)).await?).map(drop)
+}
+
+/// Explains the refusal of a request that releases before 0.3.0 do not know, if the manager has such a release.
+pub async fn explain_older_manager(client: &Client, error: Error) -> Error {
+    if !matches!(error.kind, Kind::NotFound | Kind::NotAllowed | Kind::Usage) {
+        return error;
+    }
+    match client.get::<Version>(path::VERSION).await {
+        Ok(Version { version, .. }) if ["0.1.", "0.2."].iter().any(|start| version.starts_with(start)) => {
+            Error::failed(format!("this command needs a manager of version 0.3.0 or later, but the cluster has {version}"))
+                .hint("upgrade the cluster, or use the command line of its release")
+        }
+        _ => error,
+    }
 }
 
 async fn report(client: &Client, stack: &Name, ended: &OperationView) -> Result<u8> {

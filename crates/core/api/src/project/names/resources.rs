@@ -11,7 +11,7 @@ use crate::{
         Backend, Backup, Db, DbClient, Endpoint, Lb, Record, Rule, Site, Spec, Vservice, Webserver, endpoint::ConsulAccess,
         frontend::backend::BackendTarget, network, webserver::Destination,
     },
-    stack::{StackObject, StackRequest, StackSite},
+    stack::{ComposeFiles, ComposeService, StackDownRequest, StackObject, StackRequest, StackSite},
     view::{LaunchRequest, LaunchWorkload},
 };
 
@@ -274,6 +274,27 @@ impl ObjectNames for StackRequest {
         building.visit_names(action)?;
         recreate.visit_names(action)?;
         objects.visit_names(action)
+    }
+}
+
+impl ObjectNames for StackDownRequest {
+    fn visit_names(&mut self, action: NameAction) -> Result<()> {
+        let Self { files, external_volumes, compose_project: _, services: _, remove_volumes: _, remove_orphans: _, grace: _ } =
+            self;
+        files.visit_names(action)?;
+        external_volumes.visit_names(action)
+    }
+}
+
+impl ObjectNames for ComposeFiles {
+    fn visit_names(&mut self, action: NameAction) -> Result<()> {
+        let Self { enabled, objects, directories, disabled: _ } = self;
+        for ComposeService { job, volumes } in enabled.values_mut() {
+            job.visit_names(action)?;
+            volumes.visit_names(action)?;
+        }
+        objects.iter_mut().try_for_each(|object| object.name.visit_names(action))?;
+        directories.visit_names(action)
     }
 }
 

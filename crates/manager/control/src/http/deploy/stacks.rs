@@ -4,13 +4,13 @@ use crate::http::{
     Acting, ApiState, JsonResult,
     openapi::operation::{Operation, PathParameter, delete, get, post, put},
     query::StrictDryRun,
-    scoped::Named,
+    scoped::{Named, NamedBody},
 };
 use api::{
     Name,
     stack::{
-        DiffQuery, EXPORT_PATH, ObjectChange, PATH, SourceQuery, StackDeleteQuery, StackObject, StackPlan, StackPowerRequest,
-        StackPowerResult, StackRequest, StackSource, StackView, UndoRequest,
+        DiffQuery, EXPORT_PATH, ObjectChange, PATH, SourceQuery, StackDeleteQuery, StackDownPlan, StackDownRequest, StackObject,
+        StackPlan, StackPowerRequest, StackPowerResult, StackRequest, StackSource, StackView, UndoRequest,
         directories::{DirectoriesQuery, DirectoriesView, DirectoryList},
         names::{StackNames, StackNamesView},
     },
@@ -24,6 +24,7 @@ const ONE: &str = "/v1/stacks/{name}";
 const UNDO: &str = "/v1/stacks/{name}/undo";
 const CONFIRM: &str = "/v1/stacks/{name}/confirm";
 const POWER: &str = "/v1/stacks/{name}/power";
+const DOWN: &str = "/v1/stacks/{name}/down";
 const DIFF: &str = "/v1/stacks/{name}/diff";
 const DIRECTORIES: &str = "/v1/stacks/{name}/directories";
 const NAMES: &str = "/v1/stacks/{name}/names";
@@ -51,6 +52,10 @@ pub const OPERATIONS: &[Operation] = &[
         .query::<StrictDryRun>()
         .request_body::<StackPowerRequest>()
         .json_response::<StackPowerResult>(),
+    post(DOWN, "remove_stack_services", "Remove services of a Compose project, and its stack with the last one")
+        .query::<StrictDryRun>()
+        .request_body::<StackDownRequest>()
+        .json_response::<StackDownPlan>(),
     get(DIFF, "diff_stack", "Compare two revisions, or one with the current objects")
         .query::<DiffQuery>()
         .json_response::<Vec<ObjectChange>>(),
@@ -81,6 +86,7 @@ pub fn routes() -> Router<ApiState> {
         .route(UNDO, routing::post(undo))
         .route(CONFIRM, routing::post(confirm))
         .route(POWER, routing::post(power))
+        .route(DOWN, routing::post(down))
         .route(DIFF, routing::get(diff))
         .route(DIRECTORIES, routing::get(directories).post(record_directories))
         .route(NAMES, routing::get(names).post(reserve_names))
@@ -133,6 +139,15 @@ async fn power(
     Body(request): Body<StackPowerRequest>,
 ) -> JsonResult<StackPowerResult> {
     Ok(Json(subject.power(&actor, &name, request, query.dry_run).await?))
+}
+
+async fn down(
+    Acting { subject, actor }: Acting<Stacks>,
+    Named(name): Named<Name>,
+    Query(query): Query<StrictDryRun>,
+    NamedBody(request): NamedBody<StackDownRequest>,
+) -> JsonResult<StackDownPlan> {
+    Ok(Json(subject.down(&actor, &name, &request, query.dry_run).await?))
 }
 
 async fn diff(

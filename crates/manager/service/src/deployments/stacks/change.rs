@@ -90,6 +90,8 @@ pub(crate) struct Change<'a> {
     pub purpose: Purpose,
     /// The objects that the change lists or keeps.
     pub listed: BTreeSet<ObjectRef>,
+    /// The jobs that keep their anonymous volumes if the change removes them, even with `remove_data`.
+    pub(super) spared: &'a [ObjectRef],
     pub(super) items: Vec<ReadyItem>,
     /// The images that a dry run assumes to be there.
     pub assumed_images: Vec<String>,
@@ -106,6 +108,7 @@ impl<'a> Change<'a> {
             request,
             purpose,
             listed,
+            spared: &[],
             items: Vec::new(),
             assumed_images: Vec::new(),
             webserver_image: None,

@@ -5,6 +5,7 @@
 mod batch;
 mod builds;
 mod change;
+mod compose;
 mod container;
 mod describe;
 mod diff;
@@ -27,6 +28,7 @@ mod resource;
 mod sites;
 mod source;
 mod staging;
+mod teardown;
 mod undo;
 mod unknown_fields;
 mod volume_servers;

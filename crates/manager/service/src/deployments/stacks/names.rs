@@ -23,7 +23,7 @@ fn local_path(object: &ObjectRef) -> String {
 }
 
 /// Returns a stack's record, with the services that its jobs run now.
-fn own_names(cached: &CachedState, stack: &Name, members: &[ObjectRef]) -> StackNames {
+pub(super) fn own_names(cached: &CachedState, stack: &Name, members: &[ObjectRef]) -> StackNames {
     let mut own = cached.stack_names.get(stack).map(|own| StackNames::clone(own)).unwrap_or_default();
     for object in members.iter().filter(|object| object.kind == ObjectKind::Job) {
         let service = cached.state.jobs.get(object.name.as_str()).and_then(|job| job.template.labels.get(SERVICE_LABEL));

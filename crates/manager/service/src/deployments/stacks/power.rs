@@ -20,6 +20,13 @@ const GRACE_MAX: Span = Span::seconds(86_400);
 /// How long a removal waits for its jobs to stop, beyond their grace periods. A server may not be answering.
 const STOP_MARGIN: Duration = Duration::from_secs(30);
 
+/// Fails if a requested grace period is too long.
+pub(super) fn check_grace(grace: Option<Span>) -> Result<()> {
+    grace
+        .filter(|grace| *grace > GRACE_MAX)
+        .map_or(Ok(()), |grace| Err(Error::usage(format!("{grace} is too long for a grace period: use at most {GRACE_MAX}"))))
+}
+
 /// Whether a job has ended, and has no instance that could be started again.
 fn is_over(state: &ClusterState, spec: &JobSpec) -> bool {
     if spec.is_task() {
@@ -100,9 +107,7 @@ impl Stacks {
     ) -> Result<StackPowerResult> {
         actor.may(Verb::Operate)?;
         request.jobs.visit_names(NameAction::Qualify(name.project()))?;
-        if let Some(grace) = request.grace.filter(|grace| *grace > GRACE_MAX) {
-            return Err(Error::usage(format!("{grace} is too long for a grace period: use at most {GRACE_MAX}")));
-        }
+        check_grace(request.grace)?;
         self.cluster.wait_for_reports().await;
         let staged = self.cluster.transact_with(actor, dry_run, |txn| {
             history::find(&txn.cached(), name)?;
@@ -122,17 +127,17 @@ impl Stacks {
     }
 
     /// Stops the persistent jobs of a stack that are not kept, and waits for them. The instances of deleted jobs would all stop at
-    /// once.
-    pub(super) async fn stop_in_order(&self, actor: &Actor, stack: &Name, keep: &[ObjectRef]) -> Result<()> {
+    /// once. If the request has stopped the jobs with its own grace period, this waits for all of them.
+    pub(super) async fn stop_in_order(&self, actor: &Actor, stack: &Name, keep: &[ObjectRef], grace: Option<Span>) -> Result<()> {
         let state = self.cluster.state();
         let mut members = export::members(&state, stack);
         members.retain(|object| object.kind == ObjectKind::Job && keep.iter().all(|kept| kept.path() != object.path()));
         let jobs: Vec<_> = members
             .iter()
             .filter_map(|object| state.jobs.get(object.name.as_str()))
-            .filter(|job| job.template.persistent)
+            .filter(|job| job.template.persistent || grace.is_some())
             .collect();
-        if jobs.iter().all(|job| job.template.after.is_empty()) {
+        if grace.is_none() && jobs.iter().all(|job| job.template.after.is_empty()) {
             return Ok(());
         }
         let stopped = self.cluster.transact(actor, false, |txn| {
@@ -144,7 +149,8 @@ impl Stacks {
             Ok(())
         });
         stopped.await?;
-        let limit = jobs.iter().map(|job| job.template.stop_grace.duration()).fold(STOP_MARGIN, Duration::saturating_add);
+        let periods = jobs.iter().map(|job| grace.unwrap_or(job.template.stop_grace).duration());
+        let limit = periods.fold(STOP_MARGIN, Duration::saturating_add);
         let ended =
             self.cluster.wait_for(|cached| jobs.iter().all(|job| !power::is_active(&cached.state, &job.name)).then_some(()));
         let _ = tokio::time::timeout(limit, ended).await;

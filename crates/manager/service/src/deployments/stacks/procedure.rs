@@ -9,7 +9,7 @@ use super::{
     diff, health,
     history::{self, Content, stack_ref},
     item, power,
-    removal::Leftovers,
+    removal::{Leftovers, Teardown},
 };
 use crate::{images::follow_fetch, kubernetes::manifests::declared};
 use api::{
@@ -36,9 +36,9 @@ pub enum Step {
     Wait,
     /// Waits for the user's confirmation.
     Confirm,
-    /// Removes the objects that have left the stack.
+    /// Removes the objects that have left the stack, and the other volumes that a `compose down` deletes.
     CleanUp,
-    /// Deletes the stack. It is the only step of a deletion.
+    /// Deletes the stack.
     Delete,
 }
 
@@ -52,7 +52,23 @@ pub struct Data {
     pub(super) remove_data: bool,
     /// The images that have not been fetched yet.
     pub(super) fetching: Vec<String>,
+    #[serde(default)]
+    pub(super) teardown: Teardown,
     pub(super) progress: Progress,
+}
+
+impl Data {
+    pub(super) fn new(stack: &Name) -> Self {
+        Self {
+            stack: stack.clone(),
+            restores: None,
+            confirm_within: None,
+            remove_data: false,
+            fetching: Vec::new(),
+            teardown: Teardown::default(),
+            progress: Progress::default(),
+        }
+    }
 }
 
 /// The revision that the operation has stored, and the one before it.
@@ -88,7 +104,10 @@ impl Procedure for Stacks {
             Step::Commit => Box::pin(self.commit(ctx, &data)).await,
             Step::Wait => self.wait(ctx, data).await,
             Step::Confirm => self.wait_for_confirmation(ctx, &data).await,
-            Step::CleanUp => Box::pin(self.finish(ctx, data)).await,
+            Step::CleanUp => {
+                Box::pin(self.finish(ctx, &data)).await?;
+                Box::pin(self.delete_volumes(ctx.actor(), &data.teardown)).await
+            }
             Step::Delete => Box::pin(self.delete_all(ctx, &data)).await,
         }
     }
@@ -206,13 +225,15 @@ impl Stacks {
     }
 
     async fn commit(&self, ctx: &Context<Data>, data: &Data) -> Result<()> {
-        let (request, name) = (request_of(ctx)?, &data.stack);
+        let (mut request, name) = (request_of(ctx)?, &data.stack);
+        request.remove_data |= data.teardown.remove_data;
         // A change that only removes objects has nothing that could fail, and so never needs these jobs again.
         if request.objects.is_empty() && data.confirm_within.is_none() {
-            self.stop_in_order(ctx.actor(), name, &request.keep).await?;
+            self.stop_in_order(ctx.actor(), name, &request.keep, data.teardown.grace).await?;
         }
         let mut change =
             Change::new(Owner::Stack(name), &request, if data.restores.is_some() { Purpose::Undo } else { Purpose::Apply });
+        change.spared = &data.teardown.spared;
         self.prepare(ctx.actor(), &mut change, item::parse_all(&request.objects)?, false).await?;
         let _blocker = self.images.block_pruning().await;
         let committed = self.resources.manifests.with_webhooks(|| {
@@ -298,9 +319,9 @@ impl Stacks {
         verdict.await?.then_some(()).ok_or_else(expired)
     }
 
-    async fn finish(&self, ctx: &Context<Data>, data: Data) -> Result<()> {
+    async fn finish(&self, ctx: &Context<Data>, data: &Data) -> Result<()> {
         let (Some(Revisions { number, .. }), name) = (data.progress.revisions, &data.stack) else { return Ok(()) };
-        let leftovers = data.progress.applied.unwrap_or_default().leftovers;
+        let leftovers = data.progress.applied.clone().unwrap_or_default().leftovers;
         let problems = self.remove_leftovers(ctx, name, &leftovers).await;
         self.remove_old_images(name).await;
         let finished = ctx.transact(|txn, data| {
@@ -313,7 +334,7 @@ impl Stacks {
     }
 
     async fn remove_leftovers(&self, ctx: &Context<Data>, name: &Name, leftovers: &Leftovers) -> Vec<String> {
-        if !leftovers.pending.is_empty() || !leftovers.removed.is_empty() {
+        if !leftovers.pending.is_empty() || !leftovers.removed.is_empty() || !leftovers.spared.is_empty() {
             ctx.progress(OperationProgress::message("waiting for old instances to stop, and removing what they used"));
         }
         self.clean_up(ctx.actor(), &stack_ref(name), leftovers).await
@@ -354,9 +375,11 @@ impl Stacks {
 
     /// Removes a stack's objects, and then its record. The objects that stay lose their owner.
     async fn delete_all(&self, ctx: &Context<Data>, data: &Data) -> Result<()> {
-        let (request, name) = (StackRequest { remove_data: data.remove_data, ..StackRequest::default() }, &data.stack);
-        let change = Change::new(Owner::Stack(name), &request, Purpose::Apply);
-        self.stop_in_order(ctx.actor(), name, &request.keep).await?;
+        // Only a `compose down` has a request, which lists the data that stays.
+        let (mut request, name) = (ctx.secret::<StackRequest>()?.unwrap_or_default(), &data.stack);
+        request.remove_data = data.remove_data || data.teardown.remove_data;
+        let change = Change { spared: &data.teardown.spared, ..Change::new(Owner::Stack(name), &request, Purpose::Apply) };
+        self.stop_in_order(ctx.actor(), name, &request.keep, data.teardown.grace).await?;
         let removed = self.resources.manifests.with_webhooks(|| {
             ctx.transact(|txn, data| {
                 if data.progress.applied.is_none() {

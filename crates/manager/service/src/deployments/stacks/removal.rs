@@ -14,7 +14,7 @@ use crate::{
 };
 use admit::Actor;
 use api::{
-    ClusterState, Error, Name, Result, Target,
+    ClusterState, Error, Name, Result, Span, Target,
     object::{ObjectKind, ObjectRef},
     primitives::name::database_volume,
     project::local_name,
@@ -35,10 +35,29 @@ pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(180);
 pub(crate) struct Leftovers {
     /// The objects that the commit has removed, and whose instances may still be stopping.
     pub removed: Vec<ObjectRef>,
+    /// Like `removed`, for the jobs that keep their volumes despite `remove_data`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub spared: Vec<ObjectRef>,
     /// The objects that still exist.
     pub pending: Vec<ObjectRef>,
     /// Whether the volumes of removed jobs and databases go too.
     pub remove_data: bool,
+}
+
+/// What the operation of a `compose down` does besides removing objects of the stack.
+///
+/// Release 0.2.0 ignores this record, and would not spare any job. The operation's request and its own `remove_data` therefore
+/// never ask for data to be removed, so that such a manager finishes the operation and keeps the data.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Teardown {
+    pub remove_data: bool,
+    /// The removed jobs that keep their anonymous volumes.
+    pub spared: Vec<ObjectRef>,
+    /// The grace period with which the request has stopped the jobs.
+    pub grace: Option<Span>,
+    /// The volumes outside the stack that are deleted last, each with its server.
+    pub volumes: Vec<(String, Option<Name>)>,
 }
 
 /// Whether an object that has left its stack is removed in the commit itself.
@@ -106,7 +125,8 @@ impl Stacks {
         let gone: Vec<_> = leftovers.removed.iter().chain(workloads).collect();
         let is_free = |cached: &CachedState| {
             let state = &cached.state;
-            !gone.iter().any(|one| is_stopping(state, &one.name)) && others.iter().all(|one| user_of(state, one).is_none())
+            let mut stopping = gone.iter().copied().chain(&leftovers.spared);
+            !stopping.any(|one| is_stopping(state, &one.name)) && others.iter().all(|one| user_of(state, one).is_none())
         };
         let _ = timeout(STOP_TIMEOUT, self.cluster.subscribe().wait_for(is_free)).await;
         for object in others {
@@ -116,6 +136,17 @@ impl Stacks {
             problems.extend(self.remove_own_volumes(actor, &gone).await);
         }
         problems
+    }
+
+    /// Deletes the volumes outside the stack that a `compose down` has chosen. Those that are gone already are skipped.
+    pub(super) async fn delete_volumes(&self, actor: &Actor, teardown: &Teardown) -> Result<()> {
+        for (name, server) in &teardown.volumes {
+            match self.volumes.delete_volume(actor, name, server.as_ref(), false).await {
+                Err(error) if error.kind != api::Kind::NotFound => return Err(error),
+                _ => {}
+            }
+        }
+        Ok(())
     }
 
     async fn remove_member(&self, actor: &Actor, owner: &ObjectRef, object: &ObjectRef) -> Option<String> {

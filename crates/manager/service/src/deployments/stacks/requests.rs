@@ -7,7 +7,7 @@ use super::{
     history::{self, Content, stack_ref},
     item, operation_of,
     prepare::images_to_fetch,
-    procedure::{Data, Progress, Step},
+    procedure::{Data, Step},
     requirements::external_volumes,
 };
 use admit::{Actor, Verb};
@@ -34,7 +34,7 @@ struct Target<'a> {
 }
 
 /// Fails if an operation is changing the stack, or if the stack is not at the expected revision. Returns its revision.
-fn check_idle(cached: &CachedState, name: &Name, expected: Option<u32>) -> Result<u32> {
+pub(super) fn check_idle(cached: &CachedState, name: &Name, expected: Option<u32>) -> Result<u32> {
     let stack = cached.stacks.get(name);
     if let Some(id) = operation_of(cached, name).map(|one| &one.view.id) {
         return Err(match stack.filter(|stack| stack.confirm_by.is_some()) {
@@ -53,7 +53,7 @@ fn check_idle(cached: &CachedState, name: &Name, expected: Option<u32>) -> Resul
     Ok(revision)
 }
 
-fn plan_of(name: &Name, from_revision: u32, staged: &Staged) -> StackPlan {
+pub(super) fn plan_of(name: &Name, from_revision: u32, staged: &Staged) -> StackPlan {
     let (changes, mut warnings) = (staged.changes.clone(), staged.effects.warnings.clone());
     let unlisted = staged.effects.started.iter().filter(|job| changes.iter().all(|change| change.object != **job));
     warnings.extend(unlisted.map(|job| format!("restart {job}")));
@@ -166,8 +166,8 @@ impl Stacks {
             restores.map_or(format!("apply stack {name}"), |number| format!("return stack {name} to revision {number}"));
         let started = self.cluster.transact_with(actor, false, |txn| {
             check_idle(&txn.cached(), name, Some(revision))?;
-            let (stack, fetching, progress) = (name.clone(), fetching.clone(), Progress::default());
-            let data = Data { stack, restores, confirm_within, remove_data: request.remove_data, fetching, progress };
+            let (remove_data, fetching) = (request.remove_data, fetching.clone());
+            let data = Data { restores, confirm_within, remove_data, fetching, ..Data::new(name) };
             let (target, description, secret) = (stack_ref(name), description.clone(), Some(secret.clone()));
             operation::start(txn, Start::<Self> { target, description, steps: steps.clone(), data, secret })
         });
@@ -231,8 +231,8 @@ impl Stacks {
         }
         let started = self.cluster.transact_with(actor, false, |txn| {
             check_idle(&txn.cached(), name, Some(plan.from_revision))?;
-            let (stack, fetching, progress) = (history::find(&txn.cached(), name)?.name, Vec::new(), Progress::default());
-            let data = Data { stack, restores: None, confirm_within: None, remove_data: query.remove_data, fetching, progress };
+            history::find(&txn.cached(), name)?;
+            let data = Data { remove_data: query.remove_data, ..Data::new(name) };
             let (target, description) = (stack_ref(name), format!("delete stack {name}"));
             operation::start(txn, Start::<Self> { target, description, steps: vec![Step::Delete], data, secret: None })
         });

@@ -115,11 +115,13 @@ impl Stacks {
                 let job = declared::job_of(&txn.state(), &object).map(|job| ObjectRef::new(ObjectKind::Job, &job.name));
                 let warnings = removal::stage(txn, &self.resources, &object)?;
                 let object = job.unwrap_or(object);
+                let is_spared = change.spared.contains(&object);
                 // A job's only warning is that its volumes stay.
-                if object.kind != ObjectKind::Job || !change.request.remove_data {
+                if object.kind != ObjectKind::Job || !change.request.remove_data || is_spared {
                     effects.warnings.extend(warnings);
                 }
-                effects.leftovers.removed.push(object);
+                let list = if is_spared { &mut effects.leftovers.spared } else { &mut effects.leftovers.removed };
+                list.push(object);
             }
         }
         for one in &change.items {

@@ -1,7 +1,7 @@
 //! Tests `roost compose` on a simulated cluster.
 
 use super::harness::{Lab, Output, TIMEOUT, TestCommand, advance, eventually, fails, ok, with_tiny, words};
-use api::{InstanceId, view::ContainerView};
+use api::{InstanceId, cluster::store_key, view::ContainerView};
 use std::{collections::BTreeMap, fs, os::unix::fs::PermissionsExt as _, time::Duration};
 
 /// The simulated time that a change of a stack may take.
@@ -30,6 +30,20 @@ pub(super) fn command(lab: &Lab, line: &str) -> TestCommand {
 #[track_caller]
 pub(super) fn compose(lab: &Lab, line: &str, code: i32) -> Output {
     command(lab, line).start().wait(CHANGE).assert_code(code)
+}
+
+/// Kills a command as soon as the manager has stored its operation, and lets the cluster finish that.
+pub(super) fn abandon(lab: &Lab, line: &str) {
+    let operations = || lab.cluster.store.keys(store_key::OPERATIONS).len();
+    let before = operations();
+    let started = command(lab, line).start();
+    let is_accepted = (0..TIMEOUT.as_millis()).any(|_| {
+        advance(Duration::from_millis(1));
+        operations() > before
+    });
+    assert!(is_accepted, "{line}");
+    drop(started);
+    advance(CHANGE);
 }
 
 /// Returns the newest instance of each name.

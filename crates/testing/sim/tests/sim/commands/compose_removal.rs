@@ -1,7 +1,7 @@
 //! Tests what `roost compose` removes, how it keeps similar names apart, and where it puts volumes.
 
 use super::{
-    compose::{compose, project},
+    compose::{abandon, compose, project},
     harness::{Lab, ok, with_tiny},
 };
 use std::collections::BTreeSet;
@@ -45,6 +45,36 @@ fn down_removes_only_what_the_files_select() {
         assert!(list(lab, "volume").contains("shop-old.1.") && list(lab, "stack").is_empty());
         ok(lab, "compose -p shop down -v");
         assert_eq!(list(lab, "volume"), "");
+    });
+}
+
+#[test]
+fn down_needs_no_client_once_it_is_accepted() {
+    with_tiny(1, |lab| {
+        let services = [
+            ("db", "volumes: ['rows:/rows', /anonymous]"),
+            ("web", "volumes: ['own:/own', 'left:/left']"),
+            ("tool", "volumes: ['tools:/tools']"),
+            ("old", "volumes: [/anonymous]"),
+        ];
+        let volumes = "volumes: {rows: , own: , left: , tools: }";
+        project(lab, &services, volumes);
+        // The volumes `left` and `tools` then belong to no stack.
+        compose(lab, "up -d", 0);
+        compose(lab, "down", 0);
+        project(lab, &[services[0], ("web", "volumes: ['own:/own']"), services[3]], volumes);
+        compose(lab, "up -d", 0);
+        project(lab, &services[..3], volumes);
+
+        abandon(lab, "down -v -t 5 web");
+        assert_eq!(list(lab, "job"), "shop-db shop-old");
+        let left = list(lab, "volume");
+        assert_eq!(["own", "left", "rows"].map(|name| left.contains(&format!("shop_{name}"))), [false, false, true], "{left}");
+
+        abandon(lab, "down -v --remove-orphans");
+        assert_eq!([list(lab, "job"), list(lab, "stack")], ["", ""]);
+        let left = list(lab, "volume");
+        assert!(left.starts_with("shop-old.1.") && !left.contains(' '), "{left}");
     });
 }
 

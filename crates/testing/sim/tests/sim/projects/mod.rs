@@ -2,6 +2,7 @@
 
 mod audit;
 mod boundaries;
+mod compose;
 mod deploying;
 mod discovery;
 mod lifecycle;

@@ -46,6 +46,7 @@ const BODIES: &[(&str, &str)] = &[
     ("/clone", r#"{"name": "copy"}"#),
     ("/commit", r#"{"image": "copy"}"#),
     ("/directories", r#"{"directories": [{"path": "data"}]}"#),
+    ("/down", r#"{"compose_project": "theirs", "services": ["theirs"]}"#),
     ("/exec", r#"{"command": ["/bin/true"]}"#),
     ("/failover", r#"{"accept_loss": 1000}"#),
     ("/follow", r#"{"follow": true}"#),

@@ -1,0 +1,123 @@
+//! Tests the decisions about a Compose project, without a cluster.
+
+use super::{
+    Members,
+    down::{self, Decision, Inventory},
+};
+use api::{
+    Kind, Name, Result, Timestamp,
+    object::ObjectRef,
+    spec::{ContainerTemplate, ImageRef, JobSpec, Mount, PodTemplate, SERVICE_LABEL},
+    stack::{StackDownRequest, services::MEMBERS_LABEL},
+    view::VolumeView,
+};
+use serde_json::{Value, json};
+
+const ANONYMOUS: &str = "shop-gone.1.data.0123456789abcdef";
+/// The objects of the stack `shop` other than its jobs.
+const OTHERS: &str = "db/shop-sql secret/shop-key secret/shop-made site/shop.example volume/shop_both volume/shop_dir_up \
+    volume/shop_old volume/shop_rows";
+
+fn name(text: &str) -> Name {
+    text.parse().unwrap()
+}
+
+fn objects(paths: &str) -> Vec<ObjectRef> {
+    paths.split_whitespace().map(|path| ObjectRef::of_path(path).unwrap()).collect()
+}
+
+fn paths(objects: &[ObjectRef]) -> String {
+    let mut all: Vec<String> = objects.iter().map(ObjectRef::path).collect();
+    all.sort();
+    all.join(" ")
+}
+
+fn job(service: &str, volumes: &[&str]) -> JobSpec {
+    let mut main = ContainerTemplate::new(name("main"), ImageRef { name: "tiny".to_owned(), digest: None });
+    main.mounts = volumes.iter().map(|volume| Mount { source: format!("shop_{volume}"), ..Mount::default() }).collect();
+    let mut template = PodTemplate::new(main);
+    template.labels.insert(SERVICE_LABEL.to_owned(), service.to_owned());
+    JobSpec::new(name(&format!("shop-{service}")), template, Timestamp(0))
+}
+
+/// Returns the jobs of the stack. The service `agent` shares the pod of `web`.
+fn jobs() -> Vec<JobSpec> {
+    let mut web = job("web", &["both", "dir_up"]);
+    std::sync::Arc::make_mut(&mut web.template).labels.insert(MEMBERS_LABEL.to_owned(), "agent".to_owned());
+    vec![job("db", &["both", "rows"]), job("old", &["old"]), web]
+}
+
+fn members(jobs: &[JobSpec]) -> Members<'_> {
+    Members { objects: objects(&format!("job/shop-db job/shop-old job/shop-web {OTHERS}")), jobs: jobs.iter().collect() }
+}
+
+/// Returns files that lack the service `old`.
+fn files() -> Value {
+    let enabled = json!({
+        "db": {"job": "shop-db", "volumes": ["shop_both", "shop_rows", "shop_left"]},
+        "web": {"job": "shop-web", "volumes": ["shop_both"]},
+        "agent": {"job": "shop-web"},
+    });
+    json!({"enabled": enabled, "objects": objects("db/shop-sql secret/shop-key"), "directories": ["shop_dir_up"]})
+}
+
+fn decide(mut request: Value) -> Result<Decision> {
+    request["compose_project"] = json!("shop");
+    let request: StackDownRequest = api::json::from_value(request).unwrap();
+    let (stack, jobs) = (name("shop"), jobs());
+    let volume = |volume: &str| {
+        let users = jobs.iter().filter(|job| job.template.volumes().any(|own| own == volume));
+        let used_by = users.map(|job| job.name.clone()).collect();
+        VolumeView { name: volume.to_owned(), server: None, used_by, record: None, metadata: None }
+    };
+    let volumes = ["other", ANONYMOUS, "shop_both", "shop_dir_up", "shop_left", "shop_old", "shop_rows"].map(volume).to_vec();
+    let keys = [("job/shop-gone".to_owned(), "gone".to_owned())].into();
+    let inventory = Inventory { stack: &stack, members: members(&jobs), generated: objects("secret/shop-made"), keys, volumes };
+    down::decide(&request, &inventory)
+}
+
+fn unowned(decision: &Decision) -> Vec<&str> {
+    decision.volumes.iter().map(|volume| volume.name.as_str()).collect()
+}
+
+#[test]
+fn down_leaves_an_orphan_with_its_stack_and_the_databases() {
+    let decision = decide(json!({"files": files(), "remove_volumes": true})).unwrap();
+    assert_eq!((decision.deletes_stack, unowned(&decision)), (false, vec!["shop_left"]));
+    assert_eq!(
+        paths(&decision.keep),
+        "db/shop-sql job/shop-old secret/shop-key secret/shop-made site/shop.example volume/shop_dir_up volume/shop_old"
+    );
+    assert_eq!(decision.kept_services, ["the service old stays, because the files do not have it; see --remove-orphans"]);
+}
+
+#[test]
+fn a_deleted_stack_leaves_directories_external_volumes_and_the_data_of_orphans() {
+    let request = json!({"files": files(), "remove_volumes": true, "remove_orphans": true, "external_volumes": ["shop_rows"]});
+    let decision = decide(request).unwrap();
+    assert!(decision.deletes_stack);
+    assert_eq!(paths(&decision.orphans), "job/shop-old");
+    assert_eq!(paths(&decision.keep), "secret/shop-made volume/shop_dir_up volume/shop_old volume/shop_rows");
+}
+
+#[test]
+fn without_files_down_covers_the_volumes_of_earlier_services_but_no_directory() {
+    let decision = decide(json!({"remove_volumes": true})).unwrap();
+    assert_eq!((decision.deletes_stack, unowned(&decision)), (true, vec![ANONYMOUS]));
+    assert_eq!(paths(&decision.keep), "secret/shop-made volume/shop_dir_up");
+    assert!(decide(json!({})).unwrap().volumes.is_empty());
+}
+
+#[test]
+fn a_named_service_leaves_a_volume_that_another_uses() {
+    let decision = decide(json!({"files": files(), "services": ["db"], "remove_volumes": true})).unwrap();
+    assert_eq!(decision.jobs, [name("shop-db")]);
+    assert_eq!(decision.kept_volumes, ["volume shop_both stays, because shop-web uses it"]);
+    assert!(!decision.deletes_stack && decision.kept_services.is_empty() && !paths(&decision.keep).contains("shop_rows"));
+}
+
+#[test]
+fn an_unknown_service_and_a_part_of_a_pod_are_refused() {
+    let refusal = |service: &str| decide(json!({"files": files(), "services": [service]})).unwrap_err().kind;
+    assert_eq!([refusal("wbe"), refusal("agent")], [Kind::NotFound, Kind::Conflict]);
+}

@@ -1,0 +1,129 @@
+//! Plans the request of a `compose down`, and starts the one operation that carries all of it out.
+
+use super::{
+    Stacks,
+    change::{Change, Owner, Purpose},
+    compose::{
+        Members,
+        down::{self, Decision, Inventory},
+    },
+    generated,
+    history::stack_ref,
+    names, power,
+    procedure::{Data, Step},
+    removal::Teardown,
+    requests::{check_idle, plan_of},
+};
+use admit::{Actor, Verb};
+use api::{
+    Name, Result, Span,
+    project::ProjectScope,
+    stack::{PowerAction, StackDownPlan, StackDownRequest, StackPlan, StackRequest},
+    view::VolumeView,
+};
+use cluster::{CachedState, Transaction};
+use operation::Start;
+
+/// A request, with what has been decided about it.
+struct Decided<'a> {
+    name: &'a Name,
+    request: &'a StackDownRequest,
+    decision: Decision,
+    /// The revision that the decision is based on, or `None` if the stack does not exist.
+    revision: Option<u32>,
+    /// Whether the stack loses an object, or is deleted.
+    affects_stack: bool,
+}
+
+impl<'a> Decided<'a> {
+    fn new(cached: &CachedState, name: &'a Name, request: &'a StackDownRequest, volumes: Vec<VolumeView>) -> Result<Self> {
+        let members = Members::of(&cached.state, name);
+        let generated = members.objects.iter().filter(|object| generated::is_generated(&cached.state, object)).cloned().collect();
+        let (keys, count) = (names::own_names(cached, name, &members.objects).keys, members.objects.len());
+        let decision = down::decide(request, &Inventory { stack: name, members, generated, keys, volumes })?;
+        let revision = cached.stacks.get(name).map(|stack| stack.revision);
+        let affects_stack = revision.is_some() && (decision.deletes_stack || decision.keep.len() < count);
+        Ok(Self { name, request, decision, revision, affects_stack })
+    }
+
+    /// Returns the steps and the description of the operation, or `None` if there is nothing to do.
+    fn work(&self, changes_stack: bool) -> Option<(Vec<Step>, String)> {
+        let name = self.name;
+        match (changes_stack, self.decision.deletes_stack) {
+            (true, true) => Some((vec![Step::Delete, Step::CleanUp], format!("delete stack {name}"))),
+            (true, false) => Some((vec![Step::Commit, Step::Wait, Step::CleanUp], format!("remove services of stack {name}"))),
+            _ if self.decision.volumes.is_empty() => None,
+            _ => Some((vec![Step::CleanUp], format!("delete volumes of stack {name}"))),
+        }
+    }
+
+    fn teardown(&self) -> Teardown {
+        let volumes = self.decision.volumes.iter().map(|volume| (volume.name.clone(), volume.server.clone())).collect();
+        let (remove_data, grace) = (self.request.remove_volumes, self.request.grace);
+        Teardown { remove_data, spared: self.decision.orphans.clone(), grace, volumes }
+    }
+}
+
+/// Stops jobs if the request has its own grace period, and returns those that this changes.
+fn stage_stops(txn: &mut Transaction, jobs: &[Name], grace: Option<Span>) -> Result<Vec<Name>> {
+    let mut stopped = Vec::new();
+    for job in jobs {
+        if grace.is_some() && power::stage(txn, job, PowerAction::Stop, grace)? {
+            stopped.push(job.clone());
+        }
+    }
+    Ok(stopped)
+}
+
+impl Stacks {
+    /// Removes services of a Compose project, and its stack once that has no others. The stack need not exist, because its volumes
+    /// outlive it.
+    pub async fn down(&self, actor: &Actor, name: &Name, request: &StackDownRequest, dry_run: bool) -> Result<StackDownPlan> {
+        actor.may(Verb::Deploy)?;
+        power::check_grace(request.grace)?;
+        self.cluster.wait_for_reports().await;
+        let volumes =
+            if request.remove_volumes { self.volumes.list(ProjectScope::One(name.project())).await } else { Vec::new() };
+        let mut decided = Decided::new(&self.cluster.cached(), name, request, volumes)?;
+        decided.decision.volumes.retain(|volume| dry_run || !down::goes_with_job(volume));
+        let decision = &decided.decision;
+        let mut plan = StackDownPlan {
+            exists: decided.revision.is_some(),
+            deletes_stack: decided.affects_stack && decision.deletes_stack,
+            change: if decided.affects_stack { Some(Box::pin(self.try_removal(actor, &decided)).await?) } else { None },
+            volumes: decision.volumes.iter().map(|volume| volume.name.clone()).collect(),
+            kept_services: decision.kept_services.clone(),
+            kept_volumes: decision.kept_volumes.clone(),
+            ..StackDownPlan::default()
+        };
+        let change = plan.change.as_mut().filter(|change| !change.unchanged);
+        let Some((steps, description)) = decided.work(change.is_some()).filter(|_| !dry_run) else { return Ok(plan) };
+        let secret = self.operations.seal(&StackRequest { keep: decision.keep.clone(), ..StackRequest::default() })?;
+        let started = self.cluster.transact_with(actor, false, |txn| {
+            check_idle(&txn.cached(), name, Some(decided.revision.unwrap_or(0)))?;
+            let stopped = stage_stops(txn, &decision.jobs, request.grace)?;
+            let data = Data { teardown: decided.teardown(), ..Data::new(name) };
+            let (target, description, secret) = (stack_ref(name), description.clone(), Some(secret.clone()));
+            let id = operation::start(txn, Start::<Self> { target, description, steps: steps.clone(), data, secret })?;
+            Ok((id, stopped))
+        });
+        let (id, stopped) = started.await?.0;
+        if let Some(change) = change {
+            change.operation = Some(id.clone());
+        }
+        Ok(StackDownPlan { stopped, operation: Some(id), ..plan })
+    }
+
+    /// Returns the plan for the objects that a stack loses, and changes nothing.
+    async fn try_removal(&self, actor: &Actor, decided: &Decided<'_>) -> Result<StackPlan> {
+        let (name, decision, revision) = (decided.name, &decided.decision, decided.revision.unwrap_or(0));
+        let (keep, remove_data) = (decision.keep.clone(), decided.request.remove_volumes);
+        let request = StackRequest { keep, remove_data, ..StackRequest::default() };
+        let change = Change { spared: &decision.orphans, ..Change::new(Owner::Stack(name), &request, Purpose::Apply) };
+        let tried =
+            self.resources.manifests.with_webhooks(|| self.cluster.transact_with(actor, true, |txn| self.stage(txn, &change)));
+        let staged = tried.await?.0;
+        let unchanged = !decision.deletes_stack && revision > 0 && staged.is_empty();
+        Ok(StackPlan { unchanged, ..plan_of(name, revision, &staged) })
+    }
+}
