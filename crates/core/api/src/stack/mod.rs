@@ -16,7 +16,7 @@ pub use down::{ComposeFiles, ComposeService, StackDownPlan, StackDownRequest};
 pub use plan::{Action, FieldChange, ObjectChange, StackPlan};
 pub use power::{PowerAction, StackPowerRequest, StackPowerResult, StackStartRules};
 pub use request::{
-    DiffQuery, ExternalKind, ExternalObject, StackDeleteQuery, StackObject, StackOrigin, StackRequest, UndoRequest,
+    DiffQuery, ExternalKind, ExternalObject, KeptServices, StackDeleteQuery, StackObject, StackOrigin, StackRequest, UndoRequest,
 };
 pub use site::StackSite;
 pub use source::{SourceFile, SourceQuery, StackSource};
@@ -35,6 +35,8 @@ pub const PATH: &str = "/v1/stacks";
 pub const EXPORT_PATH: &str = "/v1/stacks:export";
 /// The name of the step in which a `stack_apply` operation waits for `roost stack confirm`.
 pub const CONFIRM_STEP: &str = "confirm";
+/// The field of a `stack_apply` operation's result that lists the jobs which were restarted after their dependencies.
+pub const RESTARTED_FIELD: &str = "restarted";
 /// The maximum number of objects in a stack. They are admitted one after the other while other transactions wait.
 pub const MAX_OBJECTS: usize = 2_000;
 /// The number of revisions that a stack keeps.

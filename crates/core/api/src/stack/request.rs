@@ -23,6 +23,9 @@ pub struct StackRequest {
     /// Objects of the stack that stay as they are although `objects` lacks them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub keep: Vec<ObjectRef>,
+    /// Adds to `keep` the Compose services that `objects` lacks, and everything that they use. Default: they are removed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keep_services: Option<KeptServices>,
     /// Volumes and networks that the objects use, but that do not belong to the stack.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub external: Vec<ExternalObject>,
@@ -39,6 +42,10 @@ pub struct StackRequest {
     /// Listed jobs that get a new revision even if their templates are the same, so that their instances are replaced.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub recreate: Vec<crate::Name>,
+    /// Listed jobs, each with the jobs that it depends on. If the change succeeds and has replaced one of those, but not the job
+    /// itself, a running job is restarted. The operation's result lists these jobs as `restarted`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub restart_after: BTreeMap<crate::Name, Vec<crate::Name>>,
     /// Also removes the volumes, databases and system containers that have left the stack, with their data.
     #[serde(default)]
     pub remove_data: bool,
@@ -64,6 +71,20 @@ pub struct StackRequest {
     /// The files from which the objects were read. They are stored encrypted with the revision.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<super::StackSource>,
+}
+
+/// Which services of a Compose project stay as they are, although a request does not list them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct KeptServices {
+    /// The names of all services in the project's files, including the disabled ones. Any other service is an orphan.
+    pub declared: Vec<String>,
+    /// Removes the orphans. Otherwise they stay, and the plan has a warning for each.
+    #[serde(default)]
+    pub remove_orphans: bool,
+    /// Whether the request has only some of the enabled services. The stack's sites, web servers and backups then stay too.
+    #[serde(default)]
+    pub partial: bool,
 }
 
 /// The origin of a generated stack, and what the stack may replace.

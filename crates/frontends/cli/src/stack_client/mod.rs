@@ -62,7 +62,7 @@ pub fn path_of(stack: &Name) -> String {
 }
 
 /// Gives a failed dry run the exit code 1 instead of 2, which there means that something would change.
-pub fn with_plan_exit_code(outcome: Result<u8>, dry_run: bool) -> Result<u8> {
+pub fn with_plan_exit_code<T>(outcome: Result<T>, dry_run: bool) -> Result<T> {
     outcome.map_err(|error| if dry_run && error.kind == Kind::Usage { Error { kind: Kind::Failed, ..error } } else { error })
 }
 
@@ -74,10 +74,22 @@ pub fn print_notes(notes: &[String]) {
 
 /// Makes a stack equal to the objects of a request, and returns the exit code.
 pub async fn submit(client: &Client, stack: &Name, request: StackRequest, options: &Options) -> Result<u8> {
+    submit_tracked(client, stack, request, options).await.map(|submitted| submitted.code)
+}
+
+/// A request that has been carried out, or tried in a dry run.
+pub struct Submitted {
+    pub code: u8,
+    /// The id of the operation, if the request has started one.
+    pub operation: Option<String>,
+}
+
+/// Like [`submit`], for a caller that goes on to read the operation's result.
+pub async fn submit_tracked(client: &Client, stack: &Name, request: StackRequest, options: &Options) -> Result<Submitted> {
     with_plan_exit_code(Box::pin(put(client, stack, request, options)).await, options.dry_run)
 }
 
-async fn put(client: &Client, stack: &Name, mut request: StackRequest, options: &Options) -> Result<u8> {
+async fn put(client: &Client, stack: &Name, mut request: StackRequest, options: &Options) -> Result<Submitted> {
     (request.pull, request.remove_data, request.confirm_within) = (options.pull, options.remove_data, options.confirm_within);
     let source = request.source.take();
     check_size(stack, &request)?;
@@ -86,7 +98,7 @@ async fn put(client: &Client, stack: &Name, mut request: StackRequest, options: 
         request.keep.extend(orphans);
     }
     if options.dry_run {
-        return print_dry_run(&preview(client, stack, request).await?, options);
+        return Ok(Submitted { code: print_dry_run(&preview(client, stack, request).await?, options)?, operation: None });
     }
     passphrases::provide(client, stack, &mut request.objects, false).await?;
     let dry_path = format!("{}?dry_run=true", path_of(stack));
@@ -101,7 +113,8 @@ async fn put(client: &Client, stack: &Name, mut request: StackRequest, options: 
     if !is_shown {
         print_plan(&plan, options)?;
     }
-    finish(client, &plan, options).await
+    let code = finish(client, &plan, options).await?;
+    Ok(Submitted { code, operation: plan.operation })
 }
 
 /// Sends a change. Its files are left out if they make the request too large, or if the manager is too old to keep them.

@@ -256,11 +256,13 @@ impl ObjectNames for StackRequest {
             objects,
             names: _,
             keep,
+            keep_services: _,
             external,
             building,
             implied_name: _,
             start: _,
             recreate,
+            restart_after,
             remove_data: _,
             confirm_within: _,
             pull: _,
@@ -273,6 +275,8 @@ impl ObjectNames for StackRequest {
         external.iter_mut().try_for_each(|object| object.name.visit_names(action))?;
         building.visit_names(action)?;
         recreate.visit_names(action)?;
+        visit_keys(restart_after, action)?;
+        restart_after.values_mut().try_for_each(|jobs| jobs.visit_names(action))?;
         objects.visit_names(action)
     }
 }

@@ -221,7 +221,7 @@ impl<'a> Attachment<'a> {
 
     /// Stops the services. A further signal kills them, and the next one ends the wait.
     async fn stop(&self, stack: &Name, interrupt: &mut Interrupt) -> Result<()> {
-        let existing = Deployed::fetch_if(&self.session.client, stack, |_| false).await?.job_names();
+        let existing = Deployed::fetch_if(&self.session.client, stack, false).await?.job_names();
         let jobs: Vec<Name> = existing.into_iter().filter(|name| self.watched.contains(name)).collect();
         for grace in [self.args.timeout, Some(Span(0))] {
             tokio::select! {

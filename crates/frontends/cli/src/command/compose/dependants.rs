@@ -1,45 +1,34 @@
-//! Restarts the services that have `depends_on.restart`, after `up` has replaced their dependency.
+//! The services that have `depends_on.restart`. The manager restarts them after `up` has replaced their dependency.
 
-use super::{Session, deployed::Deployed, load::Loaded, state};
+use super::{load::Loaded, settle};
+use crate::{client::operation, output::message};
 use api::{
     Name, Result,
-    stack::{PowerAction, StackPowerRequest},
+    stack::{PowerAction, RESTARTED_FIELD},
 };
+use std::collections::BTreeMap;
+use wire::client::Client;
 
-/// The services of a change that ask for a restart, and their stack before that change.
-pub struct Dependants {
-    /// Each dependant's job, with the job of its dependency.
-    pairs: Vec<(Name, Name)>,
-    before: Deployed,
+/// Returns each job that asks for a restart, with the jobs of those dependencies. Only the jobs to apply count.
+pub fn rules(loaded: &Loaded) -> BTreeMap<Name, Vec<Name>> {
+    let job_of = |service: &str| loaded.translation.jobs.iter().find(|job| job.runs(service)).map(|job| job.name.clone());
+    let mut all = BTreeMap::<Name, Vec<Name>>::new();
+    for (name, service) in &loaded.project.model.services {
+        let dependencies = service.depends_on.iter().filter(|(_, own)| own.restart);
+        for (job, dependency) in dependencies.filter_map(|(dependency, _)| job_of(name).zip(job_of(dependency))) {
+            all.entry(job).or_default().push(dependency);
+        }
+    }
+    all
 }
 
-impl Dependants {
-    /// Returns the dependants among the jobs that are about to be applied, or `None` if there are none.
-    pub async fn find(session: &Session, loaded: &Loaded) -> Result<Option<Self>> {
-        let job_of = |service: &str| loaded.translation.jobs.iter().find(|job| job.runs(service)).map(|job| job.name.clone());
-        let mut pairs = Vec::new();
-        for (name, service) in &loaded.project.model.services {
-            let dependencies = service.depends_on.iter().filter(|(_, own)| own.restart);
-            pairs.extend(dependencies.filter_map(|(dependency, _)| job_of(name).zip(job_of(dependency))));
-        }
-        if pairs.is_empty() || session.dry_run {
-            return Ok(None);
-        }
-        Ok(Some(Self { pairs, before: Deployed::fetch(&session.client, loaded.name()).await? }))
+/// Waits for the dependants that a successful operation has restarted, and reports them.
+pub async fn wait(client: &Client, id: &str) -> Result<()> {
+    let value = operation::outcome(client, id).await?.value.unwrap_or_default();
+    let jobs: Vec<Name> = api::json::from_value(&value[RESTARTED_FIELD]).unwrap_or_default();
+    if !jobs.is_empty() {
+        settle::after(client, &jobs, PowerAction::Restart, None).await?;
     }
-
-    /// Restarts the dependants that have kept running while a dependency was replaced.
-    pub async fn restart(self, session: &Session) -> Result<()> {
-        let Self { pairs, before } = self;
-        let after = Deployed::fetch(&session.client, &before.name).await?;
-        let is_replaced =
-            |name: &Name| before.job(name).zip(after.job(name)).is_some_and(|(old, new)| old.spec.revision != new.spec.revision);
-        let was_running = |name: &Name| before.job(name).is_some_and(|job| !job.spec.is_idle() && !state::has_ended(job));
-        let due = pairs.into_iter().filter(|(own, dependency)| is_replaced(dependency) && !is_replaced(own) && was_running(own));
-        let jobs = Vec::from_iter(due.map(|(own, _)| own).collect::<std::collections::BTreeSet<_>>());
-        if !jobs.is_empty() {
-            state::perform(session, &before.name, StackPowerRequest { action: PowerAction::Restart, jobs, grace: None }).await?;
-        }
-        Ok(())
-    }
+    jobs.iter().for_each(|job| message::done(&format!("{job}   restarted")));
+    Ok(())
 }

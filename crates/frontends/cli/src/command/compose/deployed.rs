@@ -34,11 +34,11 @@ pub fn services(job: &JobView) -> Vec<&str> {
 impl Deployed {
     /// Fetches a stack. One that does not exist has no objects.
     pub async fn fetch(client: &Client, name: &Name) -> Result<Self> {
-        Self::fetch_if(client, name, |_| true).await
+        Self::fetch_if(client, name, true).await
     }
 
-    /// Like [`Self::fetch`], but `jobs` stays empty unless one of the stack's jobs is needed.
-    pub async fn fetch_if(client: &Client, name: &Name, is_needed: impl Fn(&str) -> bool) -> Result<Self> {
+    /// Like [`Self::fetch`], but `jobs` stays empty unless `reads_jobs` is set.
+    pub async fn fetch_if(client: &Client, name: &Name, reads_jobs: bool) -> Result<Self> {
         let view: StackView = match client.get(&format!("{}/{name}", stack::PATH)).await {
             Err(error) if error.kind == Kind::NotFound => {
                 return Ok(Self { name: name.clone(), exists: false, objects: BTreeSet::new(), jobs: Vec::new() });
@@ -48,7 +48,7 @@ impl Deployed {
         let objects: BTreeSet<_> = view.objects.into_iter().map(|member| ObjectRef { uid: None, ..member.object }).collect();
         let mut stack = Self { name: name.clone(), exists: true, objects, jobs: Vec::new() };
         let names = stack.job_names();
-        if names.iter().any(|name| is_needed(name.as_str())) {
+        if reads_jobs {
             // A stack's token may read its jobs, but may not list all.
             for part in names.chunks(PARALLEL_READS) {
                 for job in join_all(part.iter().map(|name| whole_job(client, name))).await {

@@ -7,21 +7,24 @@ use super::{
 use crate::{
     command::{build::build_described, image},
     output::message,
-    stack_client,
+    stack_client::{self, Submitted},
 };
 use api::{
     Error, Result,
     image::{ImageRecord, normalise},
     object::ObjectRef,
     path,
-    stack::{StackRequest, StackStartRules},
+    stack::{KeptServices, StackRequest, StackStartRules},
     view::PullPolicy,
 };
 use compose::{
     Listing,
     translate::{ImageBuild, image_of, services_of},
 };
-use std::{collections::BTreeSet, path::Path};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
 use wire::client::Client;
 
 /// When the images of services with `build` are built.
@@ -39,22 +42,29 @@ pub(super) struct Preparation {
     pub build: BuildPolicy,
     /// Hides the progress of builds.
     pub quiet: bool,
-    /// The stack's objects that stay as they are.
-    pub keep: Vec<ObjectRef>,
+    /// Which of the services that are not applied stay as they are. Default: none.
+    pub keep_services: Option<KeptServices>,
     pub start: StackStartRules,
     /// A job that is not applied, although everything that it needs is.
     pub omitted: Option<api::Name>,
     /// The jobs whose instances are replaced even if nothing has changed.
     pub recreate: Vec<api::Name>,
+    /// For each job, the jobs whose replacement restarts it.
+    pub restart_after: BTreeMap<api::Name, Vec<api::Name>>,
 }
 
 /// Builds the missing images of a project, and makes its stack equal to it. Returns the exit code.
 pub async fn deploy(client: &Client, mut loaded: Loaded, options: &stack_client::Options) -> Result<u8> {
     directories::locate(client, &mut loaded, |_| ()).await?;
-    apply(client, &loaded, Preparation::default(), options).await
+    apply(client, &loaded, Preparation::default(), options).await.map(|submitted| submitted.code)
 }
 
-pub(super) async fn apply(client: &Client, loaded: &Loaded, how: Preparation, options: &stack_client::Options) -> Result<u8> {
+pub(super) async fn apply(
+    client: &Client,
+    loaded: &Loaded,
+    how: Preparation,
+    options: &stack_client::Options,
+) -> Result<Submitted> {
     let (mut objects, external) = (loaded.translation.objects()?, loaded.translation.external_objects());
     if let Some(job) = &how.omitted {
         objects.retain(|object| object.reference() != ObjectRef::new(api::object::ObjectKind::Job, job));
@@ -72,9 +82,10 @@ pub(super) async fn apply(client: &Client, loaded: &Loaded, how: Preparation, op
         objects,
         external,
         names: loaded.translation.new_names.clone(),
-        keep: how.keep,
+        keep_services: how.keep_services,
         start: how.start,
         recreate: how.recreate,
+        restart_after: how.restart_after,
         source: loaded.source.clone(),
         building,
         ..StackRequest::default()
@@ -86,7 +97,7 @@ pub(super) async fn apply(client: &Client, loaded: &Loaded, how: Preparation, op
         }
         Box::pin(pending.provide(client)).await?;
     }
-    stack_client::submit(client, loaded.name(), request, &options).await
+    stack_client::submit_tracked(client, loaded.name(), request, &options).await
 }
 
 /// Builds every image that the project can build. A dry run returns their names instead.

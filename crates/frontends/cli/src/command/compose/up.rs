@@ -3,26 +3,25 @@
 use super::{
     Session,
     attach::{AttachArgs, Attachment},
-    containers,
-    dependants::Dependants,
-    deployed::{self, Deployed},
+    containers, dependants,
+    deployed::Deployed,
     disk::Disk,
     load::{self, Loaded},
     note_ignored,
     prepare::{self, BuildPolicy, Preparation},
     refuse, settle, state,
 };
-use crate::{output::message, stack_client};
+use crate::stack_client::{self, Submitted};
 use api::{
     Error, Name, Result, Span,
-    object::{ObjectKind, ObjectRef},
+    object::ObjectRef,
     resource::Kind,
-    stack::{PowerAction, StackPowerRequest, StackStartRules, services::objects_of},
+    stack::{KeptServices, PowerAction, StackPowerRequest, StackStartRules},
     view::{JobView, PullPolicy},
 };
 use clap::Args;
-use compose::translate::{Job, Translation, references, services_of};
-use std::collections::BTreeSet;
+use compose::translate::{Job, Translation};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Create or update the services of a project, and wait until they are healthy
 ///
@@ -153,6 +152,8 @@ pub struct Change {
     /// The job of a run. It stays as it is, but everything that it needs is applied.
     pub omitted: Option<Name>,
     recreated: Vec<Name>,
+    /// For each job, the jobs whose replacement restarts it.
+    restart_after: BTreeMap<Name, Vec<Name>>,
     /// Whether only some services are applied.
     is_partial: bool,
 }
@@ -168,9 +169,7 @@ impl Change {
             );
         }
         super::directories::locate(&session.client, &mut loaded, |to| to.use_local = session.use_local_directories).await?;
-        let listed: BTreeSet<&str> = loaded.translation.jobs.iter().map(|job| job.name.as_str()).collect();
-        let is_needed = |job: &str| reads_jobs || !services.is_empty() || !listed.contains(job);
-        let deployed = Deployed::fetch_if(&session.client, loaded.name(), is_needed).await?;
+        let deployed = Deployed::fetch_if(&session.client, loaded.name(), reads_jobs || !services.is_empty()).await?;
         if !services.is_empty() {
             let selected = loaded.translation.jobs_of(services, with_dependencies);
             loaded.translation.retain(&selected);
@@ -180,7 +179,8 @@ impl Change {
             }
         }
         let start = StackStartRules { ended: true, ..Default::default() };
-        Ok(Self { loaded, deployed, start, omitted: None, recreated: Vec::new(), is_partial: !services.is_empty() })
+        let (recreated, restart_after) = (Vec::new(), BTreeMap::new());
+        Ok(Self { loaded, deployed, start, omitted: None, recreated, restart_after, is_partial: !services.is_empty() })
     }
 
     /// Returns the jobs that the change applies.
@@ -210,34 +210,23 @@ impl Change {
         }
     }
 
-    /// Returns the objects of the stack that are not applied but stay: the jobs of other services, and what those use.
-    fn kept(&self, remove_orphans: bool) -> Vec<ObjectRef> {
-        let Loaded { project, translation, .. } = &self.loaded;
-        let applied: BTreeSet<&str> = self.applied().flat_map(|job| services_of(&job.definition.template)).collect();
-        let mut kept = BTreeSet::new();
-        for job in self.deployed.jobs.iter().filter(|job| self.applied().all(|own| own.name != job.spec.name)) {
-            let service = deployed::services(job)[0];
-            let is_orphan = !project.model.services.contains_key(service) && !project.disabled_services.contains_key(service);
-            if applied.contains(service) || is_orphan && remove_orphans {
-                continue;
-            }
-            if is_orphan {
-                message::note(&format!(
-                    "warning: the files no longer have the service {service}; remove it with --remove-orphans"
-                ));
-            }
-            let own = objects_of(&job.spec.name);
-            kept.extend(references(&job.spec.template).chain(own));
-        }
-        let is_managed =
-            |object: &&ObjectRef| matches!(object.kind, ObjectKind::Site | ObjectKind::Other(Kind::Webserver | Kind::Backup));
-        kept.extend(self.deployed.objects.iter().filter(|_| self.is_partial).filter(is_managed).cloned());
-        translation.resources.iter().for_each(|object| _ = kept.remove(&object.reference()));
-        kept.into_iter().filter(|object| self.deployed.objects.contains(object)).collect()
+    /// Returns the rules for the services that are not applied. A change of the whole stack needs none, and so also works with
+    /// a manager of release 0.2.0.
+    fn kept_services(&self, remove_orphans: bool) -> Option<KeptServices> {
+        let project = &self.loaded.project;
+        let declared = project.model.services.keys().chain(project.disabled_services.keys()).cloned().collect();
+        let has_others = self.deployed.job_names().iter().any(|name| self.applied().all(|job| job.name != *name));
+        (self.is_partial || has_others).then_some(KeptServices { declared, remove_orphans, partial: self.is_partial })
     }
 
-    /// Applies the change and waits for it. Returns the exit code.
-    pub async fn apply(&self, session: &Session, images: &ImageArgs, remove_orphans: bool, timeout: Option<Span>) -> Result<u8> {
+    /// Applies the change and waits for it.
+    pub async fn apply(
+        &self,
+        session: &Session,
+        images: &ImageArgs,
+        remove_orphans: bool,
+        timeout: Option<Span>,
+    ) -> Result<Submitted> {
         let build = match (images.build, images.no_build) {
             (true, _) => BuildPolicy::Always,
             (_, true) => BuildPolicy::Never,
@@ -249,18 +238,25 @@ impl Change {
         let how = Preparation {
             build,
             quiet: images.quiet_build,
-            keep: self.kept(remove_orphans),
+            keep_services: self.kept_services(remove_orphans),
             start: self.start,
             omitted: self.omitted.clone(),
             recreate: self.recreated.clone(),
+            restart_after: self.restart_after.clone(),
         };
+        let has_rules = how.keep_services.is_some() || !how.restart_after.is_empty();
         let of_runs = if remove_orphans { containers::remove_one_offs(session, self.loaded.name(), false).await? } else { 0 };
         let mut applied = prepare::apply(&session.client, &self.loaded, how.clone(), &options).await;
         let has_conflict = applied.as_ref().is_err_and(|error| error.kind == api::Kind::Conflict);
         if has_conflict && !session.dry_run && containers::leftovers::release_ports(&session.client, self.loaded.name()).await? {
             applied = prepare::apply(&session.client, &self.loaded, how, &options).await;
         }
-        applied.map(|code| code.max(of_runs))
+        match applied {
+            Err(error) if has_rules && error.kind == api::Kind::Usage => {
+                Err(stack_client::explain_older_manager(&session.client, error).await)
+            }
+            applied => applied.map(|submitted| Submitted { code: submitted.code.max(of_runs), ..submitted }),
+        }
     }
 }
 
@@ -289,11 +285,16 @@ pub async fn run(session: &Session, args: UpArgs) -> Result<u8> {
             start_left(session, &change, &names).await?;
         }
     }
-    let dependants = Dependants::find(session, &change.loaded).await?;
-    let applied = change.apply(session, &args.images, args.remove_orphans, args.wait_timeout).await;
-    if let Some(dependants) = dependants.filter(|_| matches!(applied, Ok(0)) && !args.no_start) {
-        dependants.restart(session).await?;
+    if !args.no_start && !session.dry_run {
+        change.restart_after = dependants::rules(&change.loaded);
     }
+    let applied = change.apply(session, &args.images, args.remove_orphans, args.wait_timeout).await;
+    if let Ok(Submitted { operation: Some(id), .. }) = &applied
+        && !change.restart_after.is_empty()
+    {
+        dependants::wait(&session.client, id).await?;
+    }
+    let applied = applied.map(|submitted| submitted.code);
     if is_attached {
         return Box::pin(attachment.follow(&change.deployed, applied)).await;
     }
@@ -352,7 +353,7 @@ pub async fn create(session: &Session, args: CreateArgs) -> Result<u8> {
     if args.no_recreate {
         change.leave(|_| true);
     }
-    change.apply(session, &args.images, args.remove_orphans, None).await
+    change.apply(session, &args.images, args.remove_orphans, None).await.map(|submitted| submitted.code)
 }
 
 /// Sets the number of instances of a service, unless its scaling rule does.

@@ -75,6 +75,17 @@ pub(super) fn stage_start_of_ended(txn: &mut Transaction, before: &ClusterState,
     }
 }
 
+/// Restarts those of the jobs that still exist, and returns the ones that this changes.
+pub(super) fn stage_restarts(txn: &mut Transaction, jobs: Vec<Name>) -> Result<Vec<Name>> {
+    let mut restarted = Vec::new();
+    for job in jobs {
+        if txn.state().jobs.contains_key(&job) && stage(txn, &job, PowerAction::Restart, None)? {
+            restarted.push(job);
+        }
+    }
+    Ok(restarted)
+}
+
 /// Gives an instance to a persistent job that a user has scaled to 0.
 pub(super) fn stage_first_instance(txn: &mut Transaction, name: &Name) -> Result<()> {
     let state = txn.state();

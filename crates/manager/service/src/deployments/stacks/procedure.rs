@@ -6,6 +6,7 @@
 use super::{
     Stacks,
     change::{Change, Effects, Owner, Purpose},
+    compose::up::{self, RestartRules},
     diff, health,
     history::{self, Content, stack_ref},
     item, power,
@@ -18,7 +19,7 @@ use api::{
     image::registry::external::registry_of_image,
     operation::{OperationKind, OperationProgress, OperationResult},
     project::local_name,
-    stack::{RevisionState, StackRequest, StackRevision},
+    stack::{RESTARTED_FIELD, RevisionState, StackRequest, StackRevision},
     view::{BootstrapRequest, Login, PullRequest},
 };
 use cluster::{CachedState, Transaction, clock};
@@ -36,7 +37,8 @@ pub enum Step {
     Wait,
     /// Waits for the user's confirmation.
     Confirm,
-    /// Removes the objects that have left the stack, and the other volumes that a `compose down` deletes.
+    /// Removes the objects that have left the stack. Then it restarts the dependants of a `compose up`, or deletes the other
+    /// volumes of a `compose down`.
     CleanUp,
     /// Deletes the stack.
     Delete,
@@ -53,6 +55,8 @@ pub struct Data {
     /// The images that have not been fetched yet.
     pub(super) fetching: Vec<String>,
     #[serde(default)]
+    pub(super) restart_after: RestartRules,
+    #[serde(default)]
     pub(super) teardown: Teardown,
     pub(super) progress: Progress,
 }
@@ -65,6 +69,7 @@ impl Data {
             confirm_within: None,
             remove_data: false,
             fetching: Vec::new(),
+            restart_after: RestartRules::new(),
             teardown: Teardown::default(),
             progress: Progress::default(),
         }
@@ -87,6 +92,11 @@ pub(super) struct Progress {
     /// Why a first start has not succeeded. The operation fails with this error, but the revision stays.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     late: Option<Error>,
+    /// The dependants that have yet to be restarted, once the change has succeeded.
+    #[serde(default)]
+    due: Vec<Name>,
+    #[serde(default)]
+    restarted: Vec<Name>,
     summary: Option<String>,
     warnings: Vec<String>,
 }
@@ -106,6 +116,7 @@ impl Procedure for Stacks {
             Step::Confirm => self.wait_for_confirmation(ctx, &data).await,
             Step::CleanUp => {
                 Box::pin(self.finish(ctx, &data)).await?;
+                Box::pin(restart_dependants(ctx, &data)).await?;
                 Box::pin(self.delete_volumes(ctx.actor(), &data.teardown)).await
             }
             Step::Delete => Box::pin(self.delete_all(ctx, &data)).await,
@@ -159,8 +170,11 @@ impl Procedure for Stacks {
     }
 
     fn result(data: &Data) -> OperationResult {
-        let Progress { summary, warnings, revisions, .. } = &data.progress;
-        let value = revisions.map(|revisions| serde_json::json!({"revision": revisions.number}));
+        let Progress { summary, warnings, revisions, restarted, .. } = &data.progress;
+        let mut value = revisions.map(|revisions| serde_json::json!({"revision": revisions.number}));
+        if !restarted.is_empty() {
+            value.get_or_insert_default()[RESTARTED_FIELD] = serde_json::json!(restarted);
+        }
         OperationResult { summary: summary.iter().cloned().collect(), warnings: warnings.clone(), value }
     }
 }
@@ -171,6 +185,19 @@ fn state_of(cached: &CachedState, name: &Name, number: u32) -> Option<RevisionSt
 
 fn request_of(ctx: &Context<Data>) -> Result<StackRequest> {
     ctx.secret()?.ok_or_else(|| Error::failed("the operation has lost its request"))
+}
+
+/// Restarts the dependants that are due. The same commit records that, so a resumed step restarts none twice.
+async fn restart_dependants(ctx: &Context<Data>, data: &Data) -> Result<()> {
+    if data.progress.due.is_empty() {
+        return Ok(());
+    }
+    let restarted = ctx.transact(|txn, data| {
+        let due = std::mem::take(&mut data.progress.due);
+        data.progress.restarted.extend(power::stage_restarts(txn, due)?);
+        Ok(())
+    });
+    restarted.await
 }
 
 /// Records that a revision has failed, and that the stack is at the previous one. They are equal if the rollback has failed too.
@@ -242,7 +269,8 @@ impl Stacks {
                     return Ok(());
                 }
                 let previous = txn.cached().stacks.get(name).map(|stack| stack.revision);
-                let staged = self.stage(txn, &change)?;
+                let (before, staged) = (txn.state(), self.stage(txn, &change)?);
+                data.progress.due = up::dependants(&data.restart_after, &before, &txn.state());
                 let summary = diff::summary(&staged.changes);
                 if let (Some(previous), true) = (previous.filter(|previous| *previous > 0), staged.is_empty()) {
                     // Pulling the images again has brought nothing new, or jobs are only started again.

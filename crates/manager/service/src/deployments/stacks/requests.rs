@@ -3,6 +3,7 @@
 use super::{
     Stacks,
     change::{Change, Owner, Purpose, Staged},
+    compose::up::{self, Resolved},
     diff, generated,
     history::{self, Content, stack_ref},
     item, operation_of,
@@ -119,7 +120,7 @@ impl Stacks {
         &self,
         actor: &Actor,
         Target { name, restores }: Target<'_>,
-        request: StackRequest,
+        mut request: StackRequest,
         dry_run: bool,
     ) -> Result<StackPlan> {
         if let Some(within) = request.confirm_within.filter(|within| !CONFIRM_RANGE.contains(within)) {
@@ -131,10 +132,12 @@ impl Stacks {
             true => cached.stacks.get(name).map_or(0, |stack| stack.revision),
             false => check_idle(&cached, name, request.if_revision)?,
         };
+        let Resolved { restart_after, warnings } = up::resolve(&cached.state, name, &items, &mut request)?;
         let mut fetching = images_to_fetch(&cached.state, &items, request.pull);
         fetching.retain(|image| !dry_run || !request.building.contains(image));
         let mut change =
             Change::new(Owner::Stack(name), &request, if restores.is_some() { Purpose::Undo } else { Purpose::Apply });
+        change.warnings = warnings;
         change.assumed_images = fetching.iter().chain(request.building.iter().filter(|_| dry_run)).cloned().collect();
         self.prepare(actor, &mut change, items, true).await?;
         let tried = self.resources.manifests.with_webhooks(|| {
@@ -166,8 +169,8 @@ impl Stacks {
             restores.map_or(format!("apply stack {name}"), |number| format!("return stack {name} to revision {number}"));
         let started = self.cluster.transact_with(actor, false, |txn| {
             check_idle(&txn.cached(), name, Some(revision))?;
-            let (remove_data, fetching) = (request.remove_data, fetching.clone());
-            let data = Data { restores, confirm_within, remove_data, fetching, ..Data::new(name) };
+            let (remove_data, fetching, restart_after) = (request.remove_data, fetching.clone(), restart_after.clone());
+            let data = Data { restores, confirm_within, remove_data, fetching, restart_after, ..Data::new(name) };
             let (target, description, secret) = (stack_ref(name), description.clone(), Some(secret.clone()));
             operation::start(txn, Start::<Self> { target, description, steps: steps.clone(), data, secret })
         });

@@ -1,7 +1,7 @@
 //! Tests the addresses and ports of Compose services, and the restarts that follow from a dependency.
 
 use super::{
-    compose::{compose, project},
+    compose::{abandon, compose, project},
     harness::{Lab, advance, fails, ok, with_tiny},
 };
 use std::{collections::BTreeSet, net::Ipv4Addr, time::Duration};
@@ -71,5 +71,21 @@ fn up_restarts_the_services_that_ask_for_it_when_their_dependency_is_replaced() 
         let (first, second) = (starts("environment: [V=1]"), starts("environment: [V=2]"));
         assert!(first[0] != second[0] && first[1] == second[1], "{first:?} {second:?}");
         assert_eq!(starts("environment: [V=2]"), second);
+    });
+}
+
+#[test]
+fn up_needs_no_client_to_restart_a_dependant_and_to_keep_the_other_services() {
+    with_tiny(1, |lab| {
+        let proxy = ("proxy", "depends_on: {app: {condition: service_started, restart: true}}");
+        project(lab, &[("app", "environment: [V=1]"), proxy, ("other", "init: true"), ("old", "init: true")], "");
+        up(lab);
+        let app = lab.container("shop-app/1").id;
+        project(lab, &[("app", "environment: [V=2]"), proxy, ("other", "user: '1'")], "");
+        let others = || ["proxy", "other", "old"].map(|name| lab.container(&format!("shop-{name}/1")));
+        let before = others().map(|one| one.id);
+        abandon(lab, "up -d proxy");
+        assert_ne!(lab.container("shop-app/1").id, app);
+        assert_eq!((others().map(|one| one.id), others().map(|one| one.restarts)), (before, [1, 0, 0]));
     });
 }

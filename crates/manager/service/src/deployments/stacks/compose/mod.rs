@@ -3,6 +3,7 @@
 pub mod down;
 #[cfg(test)]
 mod tests;
+pub mod up;
 
 use super::export;
 use api::{

@@ -3,12 +3,13 @@
 use super::{
     Members,
     down::{self, Decision, Inventory},
+    up::{self, Listed},
 };
 use api::{
     Kind, Name, Result, Timestamp,
     object::ObjectRef,
     spec::{ContainerTemplate, ImageRef, JobSpec, Mount, PodTemplate, SERVICE_LABEL},
-    stack::{StackDownRequest, services::MEMBERS_LABEL},
+    stack::{KeptServices, StackDownRequest, services::MEMBERS_LABEL},
     view::VolumeView,
 };
 use serde_json::{Value, json};
@@ -120,4 +121,32 @@ fn a_named_service_leaves_a_volume_that_another_uses() {
 fn an_unknown_service_and_a_part_of_a_pod_are_refused() {
     let refusal = |service: &str| decide(json!({"files": files(), "services": [service]})).unwrap_err().kind;
     assert_eq!([refusal("wbe"), refusal("agent")], [Kind::NotFound, Kind::Conflict]);
+}
+
+/// Returns what stays when the job of `web` is applied with these services, and the number of warnings.
+fn kept(services: &[&str], remove_orphans: bool, partial: bool) -> (String, usize) {
+    let (jobs, applied) = (jobs(), objects("job/shop-web volume/shop_both"));
+    let rules = KeptServices { declared: ["db", "web", "agent"].map(str::to_owned).to_vec(), remove_orphans, partial };
+    let listed = Listed { objects: applied.iter().collect(), services: services.iter().copied().collect() };
+    let (staying, warnings) = up::kept(&rules, &members(&jobs), &listed);
+    (paths(&staying), warnings.len())
+}
+
+#[test]
+fn up_keeps_the_other_services_with_what_they_use() {
+    assert_eq!(kept(&["web"], false, false), ("job/shop-db job/shop-old volume/shop_old volume/shop_rows".to_owned(), 1));
+    assert_eq!(kept(&["web"], true, true), ("job/shop-db site/shop.example volume/shop_rows".to_owned(), 0));
+}
+
+#[test]
+fn a_service_that_joins_another_pod_loses_its_job() {
+    assert_eq!(kept(&["web", "db"], true, false), (String::new(), 0));
+}
+
+#[test]
+fn only_a_running_dependant_that_is_not_replaced_itself_is_restarted() {
+    let rules = json!({"proxy": ["cache", "app"], "worker": ["app"], "stopped": ["app"], "other": ["cache"]});
+    let rules: up::RestartRules = api::json::from_value(rules).unwrap();
+    let due = up::due(&rules, |job| matches!(job.as_str(), "app" | "worker"), |job| job.as_str() != "stopped");
+    assert_eq!(due, [name("proxy")]);
 }
