@@ -8,6 +8,7 @@ pub mod names;
 mod plan;
 mod power;
 mod request;
+mod run;
 pub mod services;
 mod site;
 mod source;
@@ -18,6 +19,7 @@ pub use power::{PowerAction, StackPowerRequest, StackPowerResult, StackStartRule
 pub use request::{
     DiffQuery, ExternalKind, ExternalObject, KeptServices, StackDeleteQuery, StackObject, StackOrigin, StackRequest, UndoRequest,
 };
+pub use run::{RunPlacement, RunPlacementRequest};
 pub use site::StackSite;
 pub use source::{SourceFile, SourceQuery, StackSource};
 

@@ -54,7 +54,7 @@ const PROJECT_ROUTES: &[Row] = &[
     ("PUT", "/v1/apps|jobs|stacks/*", Verb::Deploy),
     ("POST|DELETE", "/v1/apps/*/get|install", Verb::Deploy),
     ("POST", "/v1/stacks/*/power", Verb::Operate),
-    ("POST", "/v1/stacks/*/undo|confirm|push|down", Verb::Deploy),
+    ("POST", "/v1/stacks/*/undo|confirm|push|down|placement", Verb::Deploy),
     ("GET", "/v1/stacks/*/push", Verb::Deploy),
     ("PUT", "/v1/stacks/*/git", Verb::Deploy),
     ("POST", "/v1/stacks/*/design", Verb::Secrets),

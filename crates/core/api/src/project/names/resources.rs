@@ -11,7 +11,7 @@ use crate::{
         Backend, Backup, Db, DbClient, Endpoint, Lb, Record, Rule, Site, Spec, Vservice, Webserver, endpoint::ConsulAccess,
         frontend::backend::BackendTarget, network, webserver::Destination,
     },
-    stack::{ComposeFiles, ComposeService, StackDownRequest, StackObject, StackRequest, StackSite},
+    stack::{ComposeFiles, ComposeService, RunPlacementRequest, StackDownRequest, StackObject, StackRequest, StackSite},
     view::{LaunchRequest, LaunchWorkload},
 };
 
@@ -287,6 +287,15 @@ impl ObjectNames for StackDownRequest {
             self;
         files.visit_names(action)?;
         external_volumes.visit_names(action)
+    }
+}
+
+impl ObjectNames for RunPlacementRequest {
+    fn visit_names(&mut self, action: NameAction) -> Result<()> {
+        let Self { job, placement, volumes, service: _, mounts_paths: _, publishes: _, direct_mounts: _, directory: _ } = self;
+        job.visit_names(action)?;
+        placement.visit_names(action)?;
+        volumes.visit_names(action)
     }
 }
 

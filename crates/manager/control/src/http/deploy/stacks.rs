@@ -9,8 +9,9 @@ use crate::http::{
 use api::{
     Name,
     stack::{
-        DiffQuery, EXPORT_PATH, ObjectChange, PATH, SourceQuery, StackDeleteQuery, StackDownPlan, StackDownRequest, StackObject,
-        StackPlan, StackPowerRequest, StackPowerResult, StackRequest, StackSource, StackView, UndoRequest,
+        DiffQuery, EXPORT_PATH, ObjectChange, PATH, RunPlacement, RunPlacementRequest, SourceQuery, StackDeleteQuery,
+        StackDownPlan, StackDownRequest, StackObject, StackPlan, StackPowerRequest, StackPowerResult, StackRequest, StackSource,
+        StackView, UndoRequest,
         directories::{DirectoriesQuery, DirectoriesView, DirectoryList},
         names::{StackNames, StackNamesView},
     },
@@ -25,6 +26,7 @@ const UNDO: &str = "/v1/stacks/{name}/undo";
 const CONFIRM: &str = "/v1/stacks/{name}/confirm";
 const POWER: &str = "/v1/stacks/{name}/power";
 const DOWN: &str = "/v1/stacks/{name}/down";
+const PLACEMENT: &str = "/v1/stacks/{name}/placement";
 const DIFF: &str = "/v1/stacks/{name}/diff";
 const DIRECTORIES: &str = "/v1/stacks/{name}/directories";
 const NAMES: &str = "/v1/stacks/{name}/names";
@@ -56,6 +58,9 @@ pub const OPERATIONS: &[Operation] = &[
         .query::<StrictDryRun>()
         .request_body::<StackDownRequest>()
         .json_response::<StackDownPlan>(),
+    post(PLACEMENT, "place_stack_run", "Find the server for a one-off container of a Compose service")
+        .request_body::<RunPlacementRequest>()
+        .json_response::<RunPlacement>(),
     get(DIFF, "diff_stack", "Compare two revisions, or one with the current objects")
         .query::<DiffQuery>()
         .json_response::<Vec<ObjectChange>>(),
@@ -87,6 +92,7 @@ pub fn routes() -> Router<ApiState> {
         .route(CONFIRM, routing::post(confirm))
         .route(POWER, routing::post(power))
         .route(DOWN, routing::post(down))
+        .route(PLACEMENT, routing::post(place_run))
         .route(DIFF, routing::get(diff))
         .route(DIRECTORIES, routing::get(directories).post(record_directories))
         .route(NAMES, routing::get(names).post(reserve_names))
@@ -148,6 +154,14 @@ async fn down(
     NamedBody(request): NamedBody<StackDownRequest>,
 ) -> JsonResult<StackDownPlan> {
     Ok(Json(subject.down(&actor, &name, &request, query.dry_run).await?))
+}
+
+async fn place_run(
+    Acting { subject, actor }: Acting<Stacks>,
+    Named(name): Named<Name>,
+    NamedBody(request): NamedBody<RunPlacementRequest>,
+) -> JsonResult<RunPlacement> {
+    Ok(Json(subject.place_run(&actor, &name, &request).await?))
 }
 
 async fn diff(

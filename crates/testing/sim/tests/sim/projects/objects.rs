@@ -60,6 +60,7 @@ const BODIES: &[(&str, &str)] = &[
     ("/names", r#"{"source": "mine", "keys": {}}"#),
     ("/networks", r#"{"attachment": {"network": "default"}}"#),
     ("/offers", r#"{"service": {"name": "web", "offer": {"port": 80}}}"#),
+    ("/placement", r#"{"service": "web", "job": "theirs", "placement": {"servers": ["s2"]}, "volumes": ["theirs"]}"#),
     ("/power", r#"{"action": "stop", "jobs": ["theirs"]}"#),
     ("/publish", r#"{"port": {"host": 8000, "container": 80}}"#),
     ("/rename", r#"{"to": "copy"}"#),
@@ -168,9 +169,10 @@ impl Request {
         Self { method: method.to_uppercase().parse().unwrap(), target: parts.join("/") + query, body, creates: spec.is_some() }
     }
 
-    /// Whether the route serves the records that a client prepares before a stack exists.
+    /// Whether the route serves what a client prepares before a stack exists.
     fn precedes_stack(&self) -> bool {
-        self.target.starts_with("/v1/stacks/") && ["/directories", "/names"].iter().any(|end| self.target.ends_with(end))
+        self.target.starts_with("/v1/stacks/")
+            && ["/directories", "/names", "/placement"].iter().any(|end| self.target.ends_with(end))
     }
 
     fn send(&self, client: &Client) -> (StatusCode, String) {

@@ -9,7 +9,7 @@ use api::{
     Error, Kind, Name, Result,
     image::ImageRecord,
     path,
-    stack::directories::{DirectoriesView, DirectoryList},
+    stack::directories::{DirectoriesQuery, DirectoriesView, DirectoryList},
     view::ChangeSummary,
 };
 use compose::translate::{self, Destination, Place, Translation};
@@ -38,9 +38,15 @@ pub async fn locate(client: &Client, loaded: &mut Loaded, choose: impl FnOnce(&m
     Ok(())
 }
 
-pub(super) async fn fetch(client: &Client, stack: &Name, directory: &str) -> Result<DirectoriesView> {
+/// Describes a directory so that the manager can tell whether a server has it. Only a client of the local socket can be on one.
+pub(super) fn describe(client: &Client, directory: &str) -> DirectoriesQuery {
     let own = client.socket().and_then(|_| fs::metadata(directory).ok());
-    let query = own.map(|own| format!("?path={}&device={}&inode={}", path::segment(directory), own.dev(), own.ino()));
+    own.map(|own| DirectoriesQuery { path: Some(directory.to_owned()), device: own.dev(), inode: own.ino() }).unwrap_or_default()
+}
+
+async fn fetch(client: &Client, stack: &Name, directory: &str) -> Result<DirectoriesView> {
+    let DirectoriesQuery { path: own, device, inode } = describe(client, directory);
+    let query = own.map(|own| format!("?path={}&device={device}&inode={inode}", path::segment(&own)));
     client.get(&format!("{}{}", url(stack), query.unwrap_or_default())).await.map_err(|error| match error.kind {
         Kind::NotFound => {
             error.hint("a cluster of an earlier release needs the command line of that release for written directories")

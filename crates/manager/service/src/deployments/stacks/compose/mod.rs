@@ -1,6 +1,7 @@
 //! Decides what the commands of a Compose project do to its stack. The client only describes the files and the flags.
 
 pub mod down;
+mod run;
 #[cfg(test)]
 mod tests;
 pub mod up;

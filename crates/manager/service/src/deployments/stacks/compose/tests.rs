@@ -3,13 +3,14 @@
 use super::{
     Members,
     down::{self, Decision, Inventory},
+    run::{self, Candidates},
     up::{self, Listed},
 };
 use api::{
     Kind, Name, Result, Timestamp,
     object::ObjectRef,
     spec::{ContainerTemplate, ImageRef, JobSpec, Mount, PodTemplate, SERVICE_LABEL},
-    stack::{KeptServices, StackDownRequest, services::MEMBERS_LABEL},
+    stack::{KeptServices, RunPlacementRequest, StackDownRequest, services::MEMBERS_LABEL},
     view::VolumeView,
 };
 use serde_json::{Value, json};
@@ -149,4 +150,39 @@ fn only_a_running_dependant_that_is_not_replaced_itself_is_restarted() {
     let rules: up::RestartRules = api::json::from_value(rules).unwrap();
     let due = up::due(&rules, |job| matches!(job.as_str(), "app" | "worker"), |job| job.as_str() != "stopped");
     assert_eq!(due, [name("proxy")]);
+}
+
+/// Places a run of `db` from the server `s1`. The stack's volume is on `s3`.
+fn place(mut request: Value, with_paths: &[&str]) -> Result<Option<Name>> {
+    request["service"] = json!("db");
+    request["job"] = json!("shop-db");
+    let request: RunPlacementRequest = api::json::from_value(request).unwrap();
+    let rows =
+        VolumeView { name: "shop_rows".to_owned(), server: Some(name("s3")), used_by: Vec::new(), record: None, metadata: None };
+    let candidates = Candidates {
+        allowed: ["s2", "s1", "s3"].map(name).to_vec(),
+        here: Some(name("s1")),
+        with_paths: with_paths.iter().copied().map(name).collect(),
+        volumes: vec![rows],
+        members: objects("volume/shop_rows"),
+    };
+    run::choose(&request, &candidates)
+}
+
+#[test]
+fn a_run_goes_to_the_data_of_its_service_and_else_to_the_caller() {
+    assert_eq!(place(json!({"volumes": ["shop_rows"]}), &[]).unwrap(), None);
+    assert_eq!(place(json!({"volumes": ["shop_new"]}), &[]).unwrap(), Some(name("s3")));
+    assert_eq!(place(json!({"volumes": ["shop_rows"], "publishes": true}), &[]).unwrap(), Some(name("s3")));
+    assert_eq!(place(json!({"mounts_paths": true}), &["s2"]).unwrap(), Some(name("s2")));
+    assert_eq!(place(json!({"mounts_paths": true}), &[]).unwrap(), Some(name("s1")));
+}
+
+#[test]
+fn a_run_cannot_have_both_a_path_of_the_caller_and_a_volume_elsewhere() {
+    let request = json!({"volumes": ["shop_rows"], "mounts_paths": true, "direct_mounts": ["./backup:/backup"]});
+    assert_eq!(
+        place(request, &[]).unwrap_err().message,
+        "--volume ./backup:/backup names a path of this machine, but db runs on s3"
+    );
 }
