@@ -60,8 +60,8 @@ impl Actor {
         self.stack_uses.is_some() || object.kind == kind && matches!(&self.role, Role::Deploy(own) if own.as_str() == object.name)
     }
 
-    /// Gives a stack's token the right to deploy, if the request shows, applies, pushes to, undoes or confirms its stack. Returns whether it does,
-    /// whether it shows one of its jobs, or whether it lists or builds images, which
+    /// Gives a stack's token the right to deploy, if the request shows, plans, applies, pushes to, undoes or confirms its stack.
+    /// Returns whether it does, whether it shows one of its jobs, or whether it lists or builds images, which
     /// [`Self::image_filter`] and [`Self::may_build`] limit.
     pub fn enter_stack(&mut self, state: &ClusterState, method: &str, path: &str) -> bool {
         let Some(stack) = self.stack() else { return false };
@@ -80,7 +80,7 @@ impl Actor {
         if !matches!(
             (method, rest),
             ("GET" | "PUT", Some(""))
-                | ("POST", Some("/undo" | "/confirm"))
+                | ("POST", Some("/undo" | "/confirm" | "/down" | "/placement"))
                 | ("GET" | "POST", Some("/directories" | "/names" | "/push"))
         ) {
             return false;

@@ -16,7 +16,7 @@ use super::{
 };
 use admit::{Actor, Verb};
 use api::{
-    Name, Result, Span,
+    Error, Name, Result, Span,
     project::ProjectScope,
     stack::{PowerAction, StackDownPlan, StackDownRequest, StackPlan, StackRequest},
     view::VolumeView,
@@ -44,6 +44,15 @@ impl<'a> Decided<'a> {
         let revision = cached.stacks.get(name).map(|stack| stack.revision);
         let affects_stack = revision.is_some() && (decision.deletes_stack || decision.keep.len() < count);
         Ok(Self { name, request, decision, revision, affects_stack })
+    }
+
+    /// Limits a stack's token to the plans that an apply would show it too. It may neither delete its stack nor list volumes.
+    fn check_token(&self, actor: &Actor, dry_run: bool) -> Result<()> {
+        let deletes = self.request.remove_volumes || self.affects_stack && self.decision.deletes_stack;
+        if actor.stack().is_none() || dry_run && !deletes {
+            return Ok(());
+        }
+        Err(Error::not_allowed(format!("the token of stack {} may not run compose down", self.name.local())))
     }
 
     /// Returns the steps and the description of the operation, or `None` if there is nothing to do.
@@ -85,6 +94,7 @@ impl Stacks {
         let volumes =
             if request.remove_volumes { self.volumes.list(ProjectScope::One(name.project())).await } else { Vec::new() };
         let mut decided = Decided::new(&self.cluster.cached(), name, request, volumes)?;
+        decided.check_token(actor, dry_run)?;
         decided.decision.volumes.retain(|volume| dry_run || !down::goes_with_job(volume));
         let decision = &decided.decision;
         let mut plan = StackDownPlan {

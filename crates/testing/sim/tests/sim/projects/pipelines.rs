@@ -284,6 +284,24 @@ fn a_stacks_token_applies_named_and_orphaned_services() {
 }
 
 #[test]
+fn a_stacks_token_only_plans_a_run_and_the_removal_of_a_service() {
+    with_shop("", |lab| {
+        add_context(lab, root(lab, "--project shop token create --stack site --repository tiny --link"));
+        let file = lab.files().join("compose.yaml");
+        std::fs::write(&file, format!("services: {{app: {{{WEB}}}, old: {{{WEB}}}}}")).unwrap();
+        let compose = |line: &str| pipeline(lab, &format!("compose -p site -f {} {line}", file.display()));
+        compose("down --dry-run").assert_code(0);
+        compose("up -d").assert_code(0);
+        assert!(compose("down --dry-run old").assert_code(2).stdout.contains("job site-old"));
+        assert!(compose("--dry-run run app").assert_code(2).stdout.contains("run a container of app"));
+        for line in ["down", "down old", "down --dry-run", "down --dry-run -v old"] {
+            assert_refused(&compose(line), "may not");
+        }
+        assert_eq!(compose("ps --services").stdout, "app\nold\n");
+    });
+}
+
+#[test]
 fn the_container_of_a_run_does_not_keep_a_stacks_token_from_building() {
     with_shop("", |lab| {
         add_context(lab, root(lab, "--project shop token create --stack site --link"));
