@@ -94,16 +94,15 @@ fn print_dry_run(plan: &StackDownPlan, options: &stack_client::Options) -> Resul
 
 /// Prints an accepted plan, waits for its operation, and reports what that has done.
 async fn follow(session: &Session, stack: &Name, plan: &StackDownPlan, options: &stack_client::Options) -> Result<u8> {
-    if let Some(change) = &plan.change {
-        // The result of a deletion names the objects that are kept.
-        let changes = change.changes.iter().filter(|one| !plan.deletes_stack || one.action != Action::Keep).cloned().collect();
-        stack_client::print_plan(&StackPlan { changes, ..change.clone() }, options)?;
-    }
-    if let Some(id) = &plan.operation {
+    let changes_stack = plan.change.as_ref().is_some_and(|change| change.operation.is_some());
+    if let Some(id) = plan.operation.as_ref().filter(|_| !changes_stack || !plan.stopped.is_empty()) {
         stack_client::wait_quietly(&session.client, stack, id).await?;
     }
     plan.stopped.iter().for_each(|job| message::done(&format!("{job}   stopped")));
     if let Some(change) = &plan.change {
+        // The result of a deletion names the objects that are kept.
+        let changes = change.changes.iter().filter(|one| !plan.deletes_stack || one.action != Action::Keep).cloned().collect();
+        stack_client::print_plan(&StackPlan { changes, ..change.clone() }, options)?;
         stack_client::finish(&session.client, change, options).await?;
     }
     stack_client::print_notes(&plan.kept_volumes);
