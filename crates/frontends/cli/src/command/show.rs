@@ -1,6 +1,6 @@
 //! `roost show`: finds an object of any kind by its name and prints it.
 
-use super::{apps, job, object, stack, volume};
+use super::{apps, job, object, server, stack, volume};
 use crate::{
     client::named_stack,
     output::{self, Format, request_chain},
@@ -78,7 +78,7 @@ async fn show_object(client: &Client, name: String, format: Format) -> Result<()
         return show_job(job, format);
     }
     if let Ok(server) = client.get::<ServerView>(&format!("{}/{segment}", path::SERVERS)).await {
-        return output::print_object(server, &[], format);
+        return server::print_details(server, format);
     }
     if let Ok(image) = client.get::<WithMetadata<ImageRecord>>(&format!("{}/{segment}", path::IMAGES)).await {
         return output::print_object(image, &[], format);

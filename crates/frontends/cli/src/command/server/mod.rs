@@ -186,13 +186,19 @@ fn server_path(name: &Name) -> String {
     format!("{}/{name}", path::SERVERS)
 }
 
+/// Prints one server. Only JSON and YAML have the codes of its problems, which would repeat their sentences in a text.
+pub fn print_details(mut server: ServerView, format: Format) -> Result<()> {
+    if !matches!(format, Format::Json | Format::Yaml) {
+        server.coded_problems.clear();
+    }
+    output::print_object(server, &[], format)
+}
+
 /// Runs a `roost server` subcommand.
 pub async fn run(client: &Client, command: ServerCommand) -> Result<u8> {
     match command {
         ServerCommand::List(args) => resource::print_list(client, path::SERVERS, COLUMNS, &args).await.map(|()| 0),
-        ServerCommand::Show(args) => {
-            output::print_object(client.get::<ServerView>(&server_path(&args.name)).await?, &[], args.output).map(|()| 0)
-        }
+        ServerCommand::Show(args) => print_details(client.get(&server_path(&args.name)).await?, args.output).map(|()| 0),
         ServerCommand::Drain(args) => drain(client, args).await,
         ServerCommand::Undrain(args) => undrain(client, args).await,
         ServerCommand::Cordon(args) => cordon(client, "cordon", args).await,

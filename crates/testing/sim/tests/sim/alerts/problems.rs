@@ -22,6 +22,10 @@ fn a_full_disk_is_listed_with_its_code_and_its_sentence() {
         assert_eq!(problem.object, Some(ObjectRef::new(ObjectKind::Server, "s2")));
         let space = &problem.facts["space"];
         assert_eq!(problems, [format!("the disk of this server is nearly full: less than {space} or 10000 files are left")]);
+        for command in [&["server", "show", "s2"][..], &["show", "s2"][..]] {
+            let text = lab.ok(command).stdout;
+            assert!(text.contains(&problems[0]) && !text.contains("coded problems"), "{text}");
+        }
 
         lab.server("s2").machine.set_disk_used(0.5);
         eventually(TIMEOUT, "the problem ends", || view().coded_problems.is_empty());
