@@ -103,8 +103,8 @@ impl Problem {
         text
     }
 
-    /// Returns what a caller may read who does not see all projects, also of the causes. The code decides, because looking for
-    /// stored names would miss addresses, and the names in the default project.
+    /// Returns the problem and its causes for a caller without access to all projects. The problem's code decides what is hidden,
+    /// because a search for stored names would miss addresses, and the names in the default project.
     #[must_use]
     pub fn redacted(mut self) -> Self {
         let object = self.object.take().filter(|object| object.kind == ObjectKind::Server);
