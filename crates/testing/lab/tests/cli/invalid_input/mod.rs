@@ -48,9 +48,11 @@ fn rejected(lab: &Lab, line: &str, code: i32) -> String {
     without_progress(&out.stderr)
 }
 
-/// Removes the progress lines that are printed while a registry is slow to respond.
+/// Removes the progress lines that are printed while a registry is slow to respond. A command that has waited for ten seconds, as
+/// it may for a name server that it cannot reach, repeats the latest of them.
 fn without_progress(text: &str) -> String {
-    text.split_inclusive('\n').filter(|line| !line.starts_with("asking registry ")).collect()
+    let is_progress = |line: &str| line.starts_with("asking registry ") || line.starts_with("  waiting for ");
+    text.split_inclusive('\n').filter(|line| !is_progress(line)).collect()
 }
 
 /// Starts two servers with the image `tiny`, and a container `web` on s1 that publishes port 8080.
