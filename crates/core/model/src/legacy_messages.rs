@@ -4,7 +4,7 @@
 //! *Invariant:* the texts here are those that were released. They do not follow later changes of wording.
 
 use crate::{
-    error::{Error, FailedCommand, Kind, Reason},
+    error::{DeniedAccess, Error, FailedCommand, Kind, Reason},
     problem::{Problem, ProblemCode},
 };
 
@@ -37,6 +37,19 @@ pub fn registry_reason(error: &Error) -> Option<Reason> {
         return Some(Reason::NotInRegistry);
     }
     error.message.contains("--insecure").then_some(Reason::InsecureRegistry)
+}
+
+/// Returns the facts that an older agent gives only in the message of a registry's refusal.
+pub fn denied_access(error: &Error) -> Option<DeniedAccess> {
+    let (registry, rest) = error.message.strip_prefix("registry ")?.split_once(" denies access to ")?;
+    let (image, rest) = rest.split_once(": it does not exist there, or needs a login (roost login)")?;
+    let image = (image != "the image").then(|| image.to_owned());
+    Some(DeniedAccess { registry: registry.to_owned(), image, said: rest.strip_prefix("; it says: ").map(str::to_owned) })
+}
+
+/// Returns the digest of the layer that an older agent names only in the description of a transfer.
+pub fn transferred_layer(description: &str) -> Option<&str> {
+    description.strip_prefix("layer ")
 }
 
 /// Returns the command that an older agent names only in the message of a failed build.

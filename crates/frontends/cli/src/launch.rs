@@ -166,6 +166,8 @@ fn image_progress(OperationProgress { message, done, total, .. }: &OperationProg
     match (*done, *total) {
         (None, _) => ImageProgress::Waiting { message },
         (Some(Bytes(0)), None) => ImageProgress::Working { message },
-        (Some(done), total) => ImageProgress::Fetching { what: message, done: done.0, total: total.map_or(0, |total| total.0) },
+        (Some(done), total) => {
+            ImageProgress::Fetching { what: message, layer: None, done: done.0, total: total.map_or(0, |total| total.0) }
+        }
     }
 }

@@ -113,7 +113,12 @@ impl From<Error> for model::Error {
             Error::Step { usage: true, .. } | Error::Invalid(_) => Self::usage(sentence),
             Error::Command { place, line, command, exit_code, last, .. } => {
                 let command = exit_code.map(|exit_code| FailedCommand { place, instruction: command, exit_code });
-                Self { details: last, ..Self::failed(sentence) }.with_part(RequestPart { kind: None, line: Some(line), command })
+                Self { details: last, ..Self::failed(sentence) }.with_part(RequestPart {
+                    kind: None,
+                    line: Some(line),
+                    command,
+                    denied: None,
+                })
             }
             Error::Step { .. } | Error::Driver(_) | Error::Io { .. } | Error::Cancelled => Self::failed(sentence),
         }

@@ -44,16 +44,18 @@ pub struct DriverError {
     pub is_waiting: bool,
     /// The cause, if a client of the API needs to tell it from others.
     pub reason: Option<model::Reason>,
+    /// The part of the request that caused the error, if a client of the API needs its facts.
+    pub part: Option<Box<model::error::RequestPart>>,
 }
 
 impl DriverError {
     /// Creates an error after which a retry may succeed.
     pub fn retryable(message: impl Into<String>) -> Self {
-        Self { message: message.into(), retryable: true, exit_code: None, is_waiting: false, reason: None }
+        Self { message: message.into(), retryable: true, exit_code: None, is_waiting: false, reason: None, part: None }
     }
     /// Creates an error that a retry will not fix.
     pub fn fatal(message: impl Into<String>) -> Self {
-        Self { message: message.into(), retryable: false, exit_code: None, is_waiting: false, reason: None }
+        Self { message: message.into(), retryable: false, exit_code: None, is_waiting: false, reason: None, part: None }
     }
 }
 

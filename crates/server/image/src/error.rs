@@ -3,7 +3,7 @@
 use driver::DriverError;
 use model::{
     Reason,
-    error::{printable, sanitise_message},
+    error::{DeniedAccess, RequestPart, printable, sanitise_message},
     image::registry::{Code, OciError},
 };
 use std::{io, path::Path};
@@ -23,6 +23,9 @@ pub enum Error {
     /// Like [`Error::Request`], for a cause that clients tell from others.
     #[error("{1}")]
     Rejected(Reason, String),
+    /// A registry denies access to an image.
+    #[error("{}", .0.describe("roost"))]
+    Denied(Box<DeniedAccess>),
     /// A remote peer did not respond or broke the connection. Retrying may help.
     #[error("{0}")]
     Remote(String),
@@ -57,6 +60,11 @@ impl Error {
     pub fn rejected(reason: Reason, message: impl Into<String>) -> Self {
         Self::Rejected(reason, sanitise_message(message))
     }
+
+    /// Creates an [`Error::Denied`]. `said` is the registry's own message, which is sanitised.
+    pub fn denied(registry: &str, image: Option<String>, said: Option<String>) -> Self {
+        Self::Denied(Box::new(DeniedAccess { registry: registry.to_owned(), image, said: said.map(sanitise_message) }))
+    }
 }
 
 /// Whether the error means that a file system is full or a disk quota is exceeded.
@@ -79,7 +87,13 @@ impl From<Error> for DriverError {
             Error::Rejected(reason, _) => Some(*reason),
             _ => None,
         };
-        Self { retryable, reason, ..Self::fatal(printable(error.to_string())) }
+        let part = match &error {
+            Error::Denied(denied) => {
+                Some(Box::new(RequestPart { denied: Some(DeniedAccess::clone(denied)), ..RequestPart::default() }))
+            }
+            _ => None,
+        };
+        Self { retryable, reason, part, ..Self::fatal(printable(error.to_string())) }
     }
 }
 

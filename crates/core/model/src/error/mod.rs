@@ -140,6 +140,31 @@ pub struct RequestPart {
     /// That command, if it exited by itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub command: Option<FailedCommand>,
+    /// The image to which a registry has denied access.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub denied: Option<DeniedAccess>,
+}
+
+/// A registry's refusal to give access to an image.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DeniedAccess {
+    /// The registry's host and port.
+    pub registry: String,
+    /// The image. It is null if the registry refused before it was asked for one.
+    pub image: Option<String>,
+    /// The registry's own message, if it sent one.
+    pub said: Option<String>,
+}
+
+impl DeniedAccess {
+    /// Returns the error's message for the user of `client`, which is a program with a `login` command.
+    pub fn describe(&self, client: &str) -> String {
+        let (registry, image) = (&self.registry, self.image.as_deref().unwrap_or("the image"));
+        let said = self.said.as_ref().map(|said| format!("; it says: {said}")).unwrap_or_default();
+        sanitise_message(format!(
+            "registry {registry} denies access to {image}: it does not exist there, or needs a login ({client} login){said}"
+        ))
+    }
 }
 
 /// A command of a build that exited with a code other than 0.

@@ -274,8 +274,11 @@ pub const TRANSFERS_IN_PROGRESS: &str = "images are being transferred: try again
 pub enum ImageProgress {
     /// Transfer progress of a layer or an upload. `total` is 0 if the size is unknown.
     Fetching {
-        /// The layer's digest, or a description of the data being fetched.
+        /// A description of the data being transferred.
         what: String,
+        /// The digest of the data, if it is a layer of a pull or a push.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        layer: Option<String>,
         /// The number of bytes received so far.
         done: u64,
         /// The total number of bytes.

@@ -29,7 +29,10 @@ fn explain(error: Error) -> Error {
     if matches!(reason, Some(Reason::NotInRegistry | Reason::NoImage)) {
         return Error::not_found(format!("{}: manifest unknown", error.message));
     }
-    let error = Error { message: error.message.replace("(roost login)", "(docker login)"), ..error };
+    let denied = error.part.as_ref().and_then(|part| part.denied.clone()).or_else(|| legacy_messages::denied_access(&error));
+    if let Some(denied) = denied {
+        return Error { message: denied.describe("docker"), ..error };
+    }
     if reason == Some(Reason::InsecureRegistry) {
         error.hint("an administrator allows that with: roost registry add <registry> --insecure")
     } else {
@@ -106,6 +109,19 @@ pub async fn login(call: Call) -> Reply {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use api::error::{DeniedAccess, RequestPart};
+
+    #[test]
+    fn a_refusal_names_dockers_login_for_an_agent_of_any_release() {
+        let sentence = |client: &str| {
+            format!("registry r denies access to a:1: it does not exist there, or needs a login ({client} login); it says: quota")
+        };
+        let denied = DeniedAccess { registry: "r".to_owned(), image: Some("a:1".to_owned()), said: Some("quota".to_owned()) };
+        let coded = Error::failed("other words").with_part(RequestPart { denied: Some(denied), ..RequestPart::default() });
+        for error in [coded, Error::failed(sentence("roost"))] {
+            assert_eq!(explain(error).message, sentence("docker"));
+        }
+    }
 
     #[test]
     fn an_error_is_adapted_by_its_reason_or_by_an_older_agents_sentence() {

@@ -20,11 +20,12 @@ pub fn line(text: &str) -> Value {
 /// Converts progress to messages. `transfer` has the statuses of a layer during and after its transfer, if layers are shown.
 pub fn messages(progress: &ImageProgress, transfer: Option<[&str; 2]>) -> Vec<Value> {
     match (progress, transfer) {
-        (ImageProgress::Fetching { what, done, total }, Some([during, after])) => {
+        (ImageProgress::Fetching { what, layer, done, total }, Some([during, after])) => {
             let is_complete = done == total && *total > 0;
             let (status, detail) =
                 if is_complete { (after, json!({})) } else { (during, json!({"current": done, "total": total})) };
-            vec![json!({"status": status, "id": short_id(what.trim_start_matches("layer ")), "progressDetail": detail})]
+            let id = layer.as_deref().or_else(|| legacy_messages::transferred_layer(what)).unwrap_or(what.as_str());
+            vec![json!({"status": status, "id": short_id(id), "progressDetail": detail})]
         }
         (ImageProgress::Step { number, of, text, cached }, _) => std::iter::once(line(&format!("Step {number}/{of} : {text}")))
             .chain(cached.then(|| line(" ---> Using cache")))
@@ -55,6 +56,15 @@ pub fn failure(error: &Error, text: &str) -> Value {
 mod tests {
     use super::*;
     use api::error::RequestPart;
+
+    #[test]
+    fn a_layer_gets_its_short_id_from_an_agent_of_any_release() {
+        let digest = "sha256:0123456789abcdef";
+        for (what, layer) in [("other words".to_owned(), Some(digest.to_owned())), (format!("layer {digest}"), None)] {
+            let progress = ImageProgress::Fetching { what, layer, done: 1, total: 2 };
+            assert_eq!(messages(&progress, Some(["Pushing", "Pushed"]))[0]["id"], "0123456789ab");
+        }
+    }
 
     #[test]
     fn a_failed_command_gets_dockers_words_from_an_agent_of_any_release() {

@@ -22,7 +22,7 @@ pub async fn follow_fetch<D: Serialize + DeserializeOwned>(ctx: &Context<D>, mut
         let (message, done, total) = match line {
             ImageProgress::Done { image } => return Ok(*image),
             ImageProgress::Failed { error } => return Err(error),
-            ImageProgress::Fetching { what, done, total } => (what, Some(Bytes(done)), (total > 0).then_some(Bytes(total))),
+            ImageProgress::Fetching { what, done, total, .. } => (what, Some(Bytes(done)), (total > 0).then_some(Bytes(total))),
             ImageProgress::Working { message } | ImageProgress::Step { text: message, .. } => (message, Some(Bytes(0)), None),
             ImageProgress::Waiting { message } => (message, None, None),
             ImageProgress::Output { .. } | ImageProgress::Loaded { .. } | ImageProgress::Pushed { .. } => continue,

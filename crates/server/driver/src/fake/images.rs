@@ -137,7 +137,12 @@ impl Images for FakeImages {
         }
         let mut content = Vec::new();
         source.open(digest, digest)?.read_to_end(&mut content).map_err(|e| DriverError::retryable(format!("{digest}: {e}")))?;
-        progress(ImageProgress::Fetching { what: digest.to_owned(), done: content.len() as u64, total: content.len() as u64 });
+        progress(ImageProgress::Fetching {
+            what: digest.to_owned(),
+            layer: Some(digest.to_owned()),
+            done: content.len() as u64,
+            total: content.len() as u64,
+        });
         let config = serde_json::from_slice(&content).map_err(|e| DriverError::retryable(format!("{digest}: {e}")))?;
         Ok(self.add(digest, config))
     }

@@ -125,7 +125,7 @@ impl<R: Read> Meter<'_, R> {
         }
         if self.bytes >= self.reported + PROGRESS_STEP || n == 0 && self.bytes > self.reported {
             self.reported = self.bytes;
-            report_progress(self.work.progress, what, self.reported, self.expected.size.unwrap_or_default());
+            report_progress(self.work.progress, self.expected, self.reported);
         }
         Ok(n)
     }
@@ -172,9 +172,10 @@ impl<R: Read> Read for Meter<'_, R> {
     }
 }
 
-/// Reports the progress of a transfer.
-pub fn report_progress(progress: Progress<'_>, what: &str, done: u64, total: u64) {
-    progress(ImageProgress::Fetching { what: what.to_owned(), done, total });
+/// Reports the progress of a transfer. The total is 0 if no size is expected.
+pub fn report_progress(progress: Progress<'_>, data: &Expected<'_>, done: u64) {
+    let layer = data.digest.map(|digest| digest.as_str().to_owned());
+    progress(ImageProgress::Fetching { what: data.what.to_owned(), layer, done, total: data.size.unwrap_or_default() });
 }
 
 type Encoder = zstd::stream::write::Encoder<'static, HashWriter<File>>;

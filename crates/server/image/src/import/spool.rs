@@ -3,7 +3,7 @@
 use crate::{
     error::{Error, Result, io_error},
     format::{compression::read_full, name},
-    import::layer::report_progress,
+    import::layer::{Expected, report_progress},
     store::Work,
     tarball::{Kind, Walker},
 };
@@ -83,7 +83,7 @@ pub fn spool<'a>(work: &Work<'_>, archive: impl Read, what: &'a str) -> Result<F
                 done += entry.size;
                 if done >= reported + PROGRESS_STEP {
                     reported = done;
-                    report_progress(work.progress, what, done, 0);
+                    report_progress(work.progress, &Expected { what, ..Expected::default() }, done);
                 }
             }
             _ => return Err(Error::content(format!("{what} holds {}, which is not a regular file", entry.path.escape_ascii()))),

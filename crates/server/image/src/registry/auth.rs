@@ -117,9 +117,7 @@ impl<'a> Authenticator<'a> {
                 format!("registry {registry} rejects the identity token: log in again")
             }
             Some(login) => format!("registry {registry} rejects the login of {}: name or password is wrong", login.user),
-            None => {
-                format!("registry {registry} denies access to the image: it does not exist there, or needs a login (roost login)")
-            }
+            None => return Error::denied(registry, None, message).into(),
         };
         Error::request(message.map_or_else(|| text.clone(), |message| format!("{text}; it says: {message}"))).into()
     }

@@ -124,7 +124,7 @@ impl<'a> Registry<'a> {
     pub fn current_digest(&self) -> Result<Option<String>> {
         self.session.retry(Schedule::Lookup, |attempt| match self.manifest_reply(probe_method(attempt), self.target()) {
             Ok(reply) => Ok(reply.header(CONTENT_DIGEST).map(str::to_owned)),
-            Err(Failure { error: Error::Request(_) | Error::Rejected(..), .. }) => Ok(None),
+            Err(Failure { error: Error::Request(_) | Error::Rejected(..) | Error::Denied(_), .. }) => Ok(None),
             Err(failure) => Err(failure),
         })
     }
@@ -212,17 +212,11 @@ impl<'a> Registry<'a> {
     /// Returns the reply if its status is a success, or else converts it to a failure.
     fn require_success(&self, reply: Reply) -> Attempt<Reply> {
         let (registry, image) = (self.reference.registry(), self.image());
-        let denied =
-            format!("registry {registry} denies access to {image}: it does not exist there, or needs a login (roost login)");
         match reply.status() {
             status if status.is_success() => Ok(reply),
-            StatusCode::UNAUTHORIZED => Err(Error::request(denied).into()),
+            StatusCode::UNAUTHORIZED => Err(Error::denied(registry, Some(image), None).into()),
             // Status 403 is also used for exceeded quotas and immutable tags, so include the registry's message.
-            StatusCode::FORBIDDEN => Err(Error::request(match self.session.message(reply) {
-                Some(message) => format!("{denied}; it says: {message}"),
-                None => denied,
-            })
-            .into()),
+            StatusCode::FORBIDDEN => Err(Error::denied(registry, Some(image), self.session.message(reply)).into()),
             _ => Err(self.session.status_failure(reply)),
         }
     }

@@ -54,7 +54,12 @@ fn try_mirrors_then_origin<T>(
         let host = endpoint.reference.registry().to_owned();
         match ask(endpoint) {
             Err(
-                error @ (Error::Content(_) | Error::Request(_) | Error::Rejected(..) | Error::Remote(_) | Error::Unreachable(_)),
+                error @ (Error::Content(_)
+                | Error::Request(_)
+                | Error::Rejected(..)
+                | Error::Denied(_)
+                | Error::Remote(_)
+                | Error::Unreachable(_)),
             ) => {
                 progress(ImageProgress::Working { message: format!("not from mirror {host}: {error}") });
                 temporarily_down = temporarily_down.or(matches!(error, Error::Remote(_)).then_some(url));

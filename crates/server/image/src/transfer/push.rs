@@ -7,7 +7,7 @@ use crate::{
         digest::Digest,
         manifest::{Descriptor, Document, MAX_MANIFEST},
     },
-    import::layer::report_progress,
+    import::layer::{Expected, report_progress},
     registry::{Access, Endpoint, Registry, Upload},
     store::{ContentStore, Work},
     transfer::{export, fetch::run_parallel, pull::reference},
@@ -66,11 +66,12 @@ fn push_blob(work: &Work<'_>, registry: &Registry<'_>, descriptor: &Descriptor) 
     let path = work.pin_blob(digest).ok_or_else(missing)?;
     let size = path.metadata().map_err(io_error("read", &path))?.len();
     let (what, reported) = (format!("layer {digest}"), Cell::new(0_u64));
+    let layer = Expected { what: &what, digest: Some(digest), size: Some(size), diff_id: None };
     let report = |sent: u64| {
         // Use the absolute difference, because `sent` drops when an upload starts over.
         if sent.abs_diff(reported.get()) >= PROGRESS_STEP || (sent == size && reported.get() != size) {
             reported.set(sent);
-            report_progress(work.progress, &what, sent, size);
+            report_progress(work.progress, &layer, sent);
         }
         !work.cancelled()
     };

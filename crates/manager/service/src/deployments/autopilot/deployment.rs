@@ -65,7 +65,7 @@ fn describe(progress: ImageProgress) -> Option<String> {
         }
         ImageProgress::Output { line, .. } => Some(format!("{OUTPUT_INDENT}{line}")),
         ImageProgress::Working { message } | ImageProgress::Waiting { message } => Some(message),
-        ImageProgress::Fetching { what, done, total } if done == total => Some(format!("fetched {what}")),
+        ImageProgress::Fetching { what, done, total, .. } if done == total => Some(format!("fetched {what}")),
         _ => None,
     }
 }

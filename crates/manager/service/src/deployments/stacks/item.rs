@@ -80,8 +80,7 @@ pub(super) fn parse_each(objects: &[StackObject], parse_spec: fn(&StackObject) -
 
 fn about(object: &ObjectRef, source: Option<&str>, error: Error) -> Error {
     let place = source.map(|source| format!("{source}: ")).unwrap_or_default();
-    let error =
-        error.with_part(api::error::RequestPart { kind: Some(object.kind.as_str().to_owned()), line: None, command: None });
+    let error = error.with_part(api::error::RequestPart { kind: Some(object.kind.as_str().to_owned()), ..Default::default() });
     Error { message: api::error::sanitise_message(format!("{place}{object}: ")) + &error.message, ..error }
 }
 

@@ -76,9 +76,9 @@ pub async fn load(State(ctx): AppState, ApiQuery(asked): ApiQuery<ImportQuery>, 
     })
 }
 
-/// Converts the failure of a request to a registry, and keeps its reason.
+/// Converts the failure of a request to a registry, and keeps its reason and its part.
 fn registry_error(error: DriverError) -> Error {
-    Error { reason: error.reason, ..Error::failed(error.message) }
+    Error { reason: error.reason, part: error.part, ..Error::failed(error.message) }
 }
 
 /// Handles `POST /v1/images:pull`: pulls an image from a registry.
