@@ -219,5 +219,8 @@ pub async fn run(command: ClientCommand) -> ExitCode {
 /// Prints an error for the user and returns its exit code.
 pub fn fail(error: &api::Error) -> ExitCode {
     output::message::error(error);
+    if std::env::var_os(api::error::JSON_ERROR_VARIABLE).is_some() {
+        output::message::error_as_json(error);
+    }
     ExitCode::from(error.kind.exit_code())
 }

@@ -9,6 +9,10 @@ use std::fmt;
 /// The result type used throughout the workspace.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
+/// The variable with which Roost runs one of its own commands. If it is set, a command that fails prints its error as JSON on the
+/// last line of standard output.
+pub const JSON_ERROR_VARIABLE: &str = "ROOST_JSON_ERROR";
+
 /// The maximum length of a message in characters. Longer messages, which quote long input, are shortened in the middle.
 const MAX_MESSAGE_CHARS: usize = 600;
 

@@ -9,6 +9,13 @@ pub fn error(error: &Error) {
     let _ = write!(out, "{}: {}", paint("error", "31"), format_error(error));
 }
 
+/// Prints an error to standard output, as one line of JSON for the process of Roost that has started this one.
+pub fn error_as_json(error: &Error) {
+    let details = error.details.iter().map(|line| strip_os_error_codes(line)).collect();
+    let shown = Error { message: strip_os_error_codes(&error.message), details, ..error.clone() };
+    let _ = base::stdio::print(&format!("\n{}\n", serde_json::json!(shown)));
+}
+
 /// Formats an error: the message, then each detail and the hint on its own line. A "did you mean" hint goes on the message's line
 /// instead.
 fn format_error(error: &Error) -> String {

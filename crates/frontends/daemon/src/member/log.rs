@@ -51,9 +51,9 @@ pub fn tail(log: &Path) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&tail).into_owned())
 }
 
-/// Returns the lines that say why etcd ended or why Roost did not start it, without their stack traces.
+/// Returns the lines that say why etcd ended, without their stack traces.
 pub fn fatal_lines(log: &str) -> impl Iterator<Item = &str> {
-    const STARTS: [&str; 5] = ["panic: ", "fatal error: ", "error: ", r#"{"level":"panic""#, r#"{"level":"fatal""#];
+    const STARTS: [&str; 4] = ["panic: ", "fatal error: ", r#"{"level":"panic""#, r#"{"level":"fatal""#];
     log.lines().filter(|line| STARTS.iter().any(|start| line.starts_with(start))).filter_map(without_stack_trace)
 }
 
@@ -65,7 +65,7 @@ fn without_stack_trace(line: &str) -> Option<&str> {
 /// reason.
 pub fn fault(log: &str, member: &Member) -> Option<MemberFault> {
     let runs: Vec<&str> = log.split(start_line(member).as_str()).skip(1).collect();
-    let is_damage = |line: &str| !line.starts_with("error: ") && DAMAGE_MESSAGES.iter().any(|message| line.contains(message));
+    let is_damage = |line: &str| DAMAGE_MESSAGES.iter().any(|message| line.contains(message));
     if matches!(runs[..], [.., earlier, last, _current] if [earlier, last].iter().all(|run| fatal_lines(run).any(is_damage))) {
         return Some(MemberFault::Damaged);
     }
@@ -81,6 +81,6 @@ fn describe(line: &str) -> String {
     }
     let fields =
         [line.to_owned(), format!("{line}}}")].iter().find_map(|text| serde_json::from_str::<serde_json::Value>(text).ok());
-    let Some(fields) = fields else { return line.trim_start_matches("error: ").to_owned() };
+    let Some(fields) = fields else { return line.to_owned() };
     ["msg", "error"].iter().filter_map(|key| fields.get(key)?.as_str()).collect::<Vec<_>>().join(": ")
 }

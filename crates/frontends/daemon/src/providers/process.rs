@@ -35,14 +35,28 @@ pub struct Ended {
 impl Ended {
     /// Returns a failure with the last lines of standard error, or with the exit code if there are none.
     pub fn failure(&self) -> Failure {
-        let lines: Vec<&str> = self.stderr.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
-        let said = hide_credentials(&lines[lines.len().saturating_sub(QUOTED_LINES)..].join("; "));
+        let said = quote(&Vec::from_iter(self.stderr.lines()));
         Failure::new(match self.code {
             None => format!("killed by a signal {said}").trim_end().to_owned(),
             Some(code) if said.is_empty() => format!("exit code {code}"),
             Some(_) => said,
         })
     }
+
+    /// Returns the failure of one of Roost's commands that ran with [`api::error::JSON_ERROR_VARIABLE`]. Unlike [`Self::failure`],
+    /// it quotes no progress and no warnings.
+    pub fn reported_failure(&self) -> Option<Failure> {
+        let error: api::Error = serde_json::from_str(String::from_utf8_lossy(&self.stdout).lines().next_back()?).ok()?;
+        let all = std::iter::once(&error.message).chain(&error.details).chain(&error.hint);
+        let lines: Vec<&str> = all.flat_map(|text| text.lines()).collect();
+        Some(Failure::new(quote(&lines)))
+    }
+}
+
+/// Joins the last lines that are not empty, without the credentials in them.
+fn quote(lines: &[&str]) -> String {
+    let lines: Vec<&str> = lines.iter().map(|line| line.trim()).filter(|line| !line.is_empty()).collect();
+    hide_credentials(&lines[lines.len().saturating_sub(QUOTED_LINES)..].join("; "))
 }
 
 /// Removes the credentials in the manager's environment from a program's message.
@@ -153,6 +167,15 @@ mod tests {
             }
         };
         tokio::time::timeout(Duration::from_secs(20), killed).await.unwrap();
+    }
+
+    #[test]
+    fn a_command_of_roost_reports_its_error_without_its_progress() {
+        let error = api::Error::failed("cannot join").detail("no route").hint("try again");
+        let ended = |stdout: String| Ended { code: Some(1), stdout: stdout.into_bytes(), stderr: "copied".to_owned() };
+        let failure = ended(format!("a plan\n{}\n", serde_json::json!(error))).reported_failure();
+        assert_eq!(failure.unwrap().message, "cannot join; no route; try again");
+        assert!(ended("a plan\n".to_owned()).reported_failure().is_none());
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Reaches the machines of a fleet over SSH, with the keys and the SSH configuration of root on the manager.
 
 use super::process::{self, Ended};
-use api::{Kind, Name, Span, path};
+use api::{Kind, Name, Span, error::JSON_ERROR_VARIABLE, path};
 use control::provider::Failure;
 use tokio::process::Command;
 
@@ -38,11 +38,9 @@ pub async fn install(name: &Name, destination: &str, worker: bool) -> Result<(),
     // The running binary, even after an upgrade has replaced its file.
     let mut command = Command::new("/proc/self/exe");
     command.arg0("roost").args(["server", "add", "--socket", path::SOCKET, "-y"]).args(worker.then_some("--worker"));
-    command.args(["--", name.as_str(), destination]);
+    command.args(["--", name.as_str(), destination]).env(JSON_ERROR_VARIABLE, "1");
     let ended = process::run(command, b"").await?;
-    let mut failure = ended.failure();
-    // The lines before the error are progress and warnings.
-    failure.message = failure.message.split_once("error: ").map_or(failure.message.as_str(), |(_, error)| error).to_owned();
+    let failure = ended.reported_failure().unwrap_or_else(|| ended.failure());
     match ended.code {
         Some(0) => Ok(()),
         Some(code) if code == i32::from(Kind::Unreachable.exit_code()) => Err(Failure { retry_after: Some(RETRY), ..failure }),
