@@ -20,10 +20,12 @@ pub const COMMANDS: &str = "autopilot/commands";
 
 /// The origin of an application that is built from a folder or a commit.
 pub const FOLDER: &str = "Dockerfile";
+/// The start of the origin of an application that is made from an image. Origins are stored in [`SOURCE`], so they never change.
+pub const IMAGE_PREFIX: &str = "image ";
 
 /// Whether an application of this origin consists of one image, so that its stack can be worked out again without the source.
 pub fn is_one_image(origin: &str) -> bool {
-    origin == FOLDER || origin.starts_with("image ")
+    origin == FOLDER || origin.starts_with(IMAGE_PREFIX)
 }
 
 /// The objects of the application's stack, as an export has them.

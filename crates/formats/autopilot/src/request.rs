@@ -114,6 +114,11 @@ impl Source {
     /// The origin of an application that is made from a Compose file.
     pub const COMPOSE: &str = crate::facts::COMPOSE_ORIGIN;
 
+    /// Returns the origin of an application that is made from an image.
+    pub fn image_origin(image: &str) -> String {
+        format!("{}{}", crate::cluster::IMAGE_PREFIX, Self::repository(image))
+    }
+
     /// Returns an image's name without its tag and digest.
     pub fn repository(image: &str) -> &str {
         let image = image.split('@').next().unwrap_or(image);
@@ -166,7 +171,7 @@ impl DesignRequest {
         let complete = |image: Image| Image { config: image.config.or_else(|| find(&image.name)), name: image.name };
         let (origin, input) = match self.source {
             Some(Source::Image(image)) => {
-                (format!("image {}", Source::repository(&image.name)), Input::Image { image: complete(image), files: None })
+                (Source::image_origin(&image.name), Input::Image { image: complete(image), files: None })
             }
             Some(Source::Folder { image, files }) => {
                 (Source::FOLDER.to_owned(), Input::Image { image: complete(image), files: Some(files) })

@@ -198,11 +198,17 @@ fn explain_placed(view: &ClusterView<'_>, display: &str, one: &Placement, found:
         (state, _) => format!("is {state} {place}"),
     };
     let mut facts = vec![format!("placed {} ago: {}", view.now.since(one.placed), one.reason)];
-    facts.extend(report.and_then(|report| report.message.clone()));
+    facts.extend(report.filter(|_| !reports_hold(view, one)).and_then(|report| report.message.clone()));
     facts.extend(report.and_then(|report| describe_crash(view, report)).map(|crash| format!("it {crash}")));
     facts.extend(server_fact(view, server));
     let last_lines = report.map(|report| report.last_lines.clone()).unwrap_or_default();
     Explanation { answer: format!("{display} {state}"), facts, last_lines, fix: None }
+}
+
+/// Whether an instance's message is about a data conflict that holds it. The explanation lists such conflicts separately.
+fn reports_hold(view: &ClusterView<'_>, one: &Placement) -> bool {
+    view.report(one).is_some_and(|report| report.message.is_some())
+        && crate::storage::conflicts::holding(view.state, one).is_some()
 }
 
 fn describe_exit(report: &InstanceReport) -> String {
@@ -286,7 +292,7 @@ fn explain_job(view: &ClusterView<'_>, spec: &JobSpec) -> Explanation {
         slots_by_reason.entry(summary(&waiting.reasons)).or_default().push(waiting.slot);
     }
     facts.extend(slots_by_reason.iter().map(|(reasons, slots)| format!("{} waiting: {reasons}", list_slots(name, slots))));
-    facts.extend(unhealthy.iter().map(|&(one, found)| {
+    facts.extend(unhealthy.iter().filter(|(one, _)| !reports_hold(view, one)).map(|&(one, found)| {
         let said = view.report(one).and_then(|report| report.message.as_ref()).map(|message| format!(": {message}"));
         explain_placed(view, &format!("{name}/{}", one.slot), one, found).answer + &said.unwrap_or_default()
     }));

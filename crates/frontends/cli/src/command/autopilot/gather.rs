@@ -78,7 +78,7 @@ pub async fn gather(client: &Client, args: &AutopilotArgs, may_fetch: bool) -> R
         _ => None,
     };
     let (origin, name) = match &source {
-        Some(Source::Image(image)) => (format!("image {}", Sent::repository(image)), Sent::repository(image).to_owned()),
+        Some(Source::Image(image)) => (Sent::image_origin(image), Sent::repository(image).to_owned()),
         Some(Source::App(id)) => (format!("app {}", store.catalogue.find(id)?.id), id.clone()),
         Some(Source::Dockerfile(file)) => (Sent::FOLDER.to_owned(), source::context_of(file)?.display().to_string()),
         Some(Source::Folder(folder)) => (Sent::FOLDER.to_owned(), folder.display().to_string()),

@@ -43,19 +43,21 @@ fn row(cx: &Context, event: &Event) -> Vec<Text> {
     let own_page = cx.href("/events", &[("page", (event.sequence + 1).to_string().as_str())]);
     vec![
         Text::link(utc(event.at), own_page),
-        Text::Status(tone(&reason), reason),
+        Text::Status(tone(event.reason), reason),
         object,
         Text::plain(&event.message),
         Text::optional(event.actor.as_ref()),
     ]
 }
 
-fn tone(reason: &str) -> Tone {
+fn tone(reason: EventReason) -> Tone {
+    use EventReason as R;
     match reason {
-        "lost" | "out of memory" | "unhealthy" | "address conflict" | "failover blocked" | "key missing" => Tone::Bad,
-        _ if reason.ends_with("failed") => Tone::Bad,
-        "agent away" | "rolled back" | "restarting" | "unready" | "failed over" | "run skipped" => Tone::Warning,
-        "alive" | "healthy" | "ready" | "rollout finished" | "task completed" | "backup succeeded" => Tone::Good,
+        R::Lost | R::OutOfMemory | R::Unhealthy | R::AddressConflict | R::FailoverBlocked | R::KeyMissing => Tone::Bad,
+        R::Failed | R::RolloutFailed | R::TaskFailed | R::FollowFailed | R::CertificateFailed => Tone::Bad,
+        R::MoveFailed | R::CleanupFailed | R::ReplicationFailed | R::SnapshotFailed | R::BackupFailed => Tone::Bad,
+        R::AgentAway | R::RolledBack | R::Restarting | R::Unready | R::FailedOver | R::RunSkipped => Tone::Warning,
+        R::Alive | R::Healthy | R::Ready | R::RolloutFinished | R::TaskCompleted | R::BackupSucceeded => Tone::Good,
         _ => Tone::Neutral,
     }
 }

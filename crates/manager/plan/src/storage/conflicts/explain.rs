@@ -95,7 +95,6 @@ pub(crate) fn with_conflicts(state: &ClusterState, target: &Target, mut why: Exp
     let all: Vec<_> = active(state).filter(concerns).take(MAX_LISTED).collect();
     let Some(first) = all.first() else { return why };
     let is_instance = target.slot.is_some() || state.containers.contains_key(name);
-    why.facts.retain(|fact| all.iter().all(|conflict| !fact.ends_with(&hold_message(conflict))));
     why.facts.splice(0..0, all.iter().skip(usize::from(is_instance)).map(|conflict| reason(conflict)));
     if is_instance {
         why.answer = format!("{instance} is waiting: {}", reason(first));

@@ -96,6 +96,11 @@ pub(crate) fn holds(state: &ClusterState) -> Holds {
     all
 }
 
+/// Returns a conflict that holds an instance.
+pub(crate) fn holding<'a>(state: &'a ClusterState, placement: &Placement) -> Option<&'a DataConflict> {
+    active(state).find(|conflict| held_by(state, conflict).iter().any(|one| one.id == placement.id))
+}
+
 /// Returns the placements that a conflict holds.
 fn held_by<'a>(state: &'a ClusterState, conflict: &DataConflict) -> Vec<&'a Placement> {
     let name = conflict.name.as_str();
