@@ -13,12 +13,13 @@ use crate::{
     },
     collections::Order as _,
     image::ImageRecord,
-    object::ObjectMeta,
+    object::{ObjectKind, ObjectMeta, ObjectRef},
     plan::{ContainerPlan, DeletedJob, JobPlan, Owner, Placement, Placements, WorkloadId},
     primitives::{
         diff::changed_keys,
         name::{InstanceId, Name},
     },
+    problem::{Problem, ProblemCode},
     report::{
         InstanceReport, Report,
         strays::{LostIds, Stray},
@@ -177,6 +178,16 @@ impl ClusterState {
     /// Returns a server's liveness, which is `Unknown` if none is recorded.
     pub fn liveness(&self, server: &Name) -> Liveness {
         self.liveness.get(server).copied().unwrap_or(Liveness::Unknown)
+    }
+
+    /// Returns the problem of a server of the cluster that does not respond, or whose agent does not.
+    pub fn outage(&self, server: &Name) -> Option<Problem> {
+        let code = match self.liveness(server) {
+            Liveness::Lost => ProblemCode::ServerLost,
+            Liveness::AgentAway => ProblemCode::AgentAway,
+            Liveness::Alive | Liveness::Unknown => return None,
+        };
+        self.servers.contains_key(server).then(|| Problem::new(code).with_object(ObjectRef::new(ObjectKind::Server, server)))
     }
 
     /// Returns the agent's report on a placed instance, or `None` if its server has not reported it.

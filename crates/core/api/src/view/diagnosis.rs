@@ -1,7 +1,10 @@
 //! The manager's diagnosis of a job, and the explanations of `roost why`.
 
 use super::{JobView, ProblemKind};
-use crate::reader::{Reader, content};
+use crate::{
+    problem::Problem,
+    reader::{Reader, content},
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -97,11 +100,14 @@ pub struct Explanation {
     pub last_lines: Vec<String>,
     /// A suggested remedy.
     pub fix: Option<String>,
+    /// The object's most serious problem as a value, with its causes. It is absent if nothing is wrong.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problem: Option<Box<Problem>>,
 }
 
 impl Explanation {
     pub const fn new(answer: String, facts: Vec<String>, fix: Option<String>) -> Self {
-        Self { answer, facts, last_lines: Vec::new(), fix }
+        Self { answer, facts, last_lines: Vec::new(), fix, problem: None }
     }
 
     /// Repeats the log lines in the facts, where released clients read them.

@@ -44,6 +44,46 @@ pub enum ProblemCode {
     DiscoveryUnavailable,
     /// The agent cannot listen for the requests that wake a sleeping job.
     WakeUnavailable,
+    /// The server does not respond.
+    ServerLost,
+    /// The server's agent is silent, but its machine answers.
+    AgentAway,
+    /// An instance crashes or fails its checks, or a task has failed.
+    Failing,
+    /// An instance has no working server.
+    Unplaced,
+    /// The job's last upgrade failed.
+    RolledBack,
+    /// An instance or an upgrade waits for another object, or a standalone container for its lost server.
+    Blocked,
+    /// The data on `server` and the cluster's record of it disagree.
+    DataConflict,
+    /// The volume's server does not say what state the volume has.
+    VolumeUnreachable,
+    /// The volume's last scheduled snapshot failed.
+    SnapshotFailed,
+    /// Background work on a volume fails, such as a move. `reason` is the reason of its event.
+    VolumeTaskFailed,
+    /// The first copy of a volume to `server` is not complete.
+    CopyIncomplete,
+    /// The copy of a volume on `server` has an `age` that is too high for the permitted loss `rpo`.
+    CopyTooOld,
+    /// Too few servers are up for a volume's number of `copies`.
+    TooFewCopies,
+    /// The volumes that are mounted together cannot fail over together.
+    FailoverImpossible,
+    /// The directory `path` of a share or pool on `server` is not served, because of `fault`.
+    PartDown,
+    /// A share or pool cannot be used on `server`, because of `error`.
+    MountFailed,
+    /// A share or pool has used `percent` of its space, which is nearly all.
+    StorageFull,
+    /// A pool has `count` files whose copies disagree.
+    SplitBrain,
+    /// A pool has `count` chunks without any copy.
+    ChunksLost,
+    /// A pool has too few servers for its number of `replicas`.
+    TooFewReplicas,
     /// A code of a later release, or a problem that an older agent reports only as a sentence.
     #[serde(other)]
     Unknown,
@@ -64,6 +104,10 @@ pub(super) struct Definition {
 const RESTRICTED: Definition = Definition { heading: "", template: "", is_public: false, remedy: None };
 const PUBLIC: Definition = Definition { is_public: true, ..RESTRICTED };
 
+const fn restricted(template: &'static str) -> Definition {
+    Definition { template, ..RESTRICTED }
+}
+
 impl ProblemCode {
     pub(super) const fn definition(self) -> Definition {
         match self {
@@ -83,9 +127,27 @@ impl ProblemCode {
             Self::NetworkFailed => Definition { heading: "network: ", ..RESTRICTED },
             Self::KeyRotationFailed => Definition { heading: "key rotation: ", ..RESTRICTED },
             Self::LeaseNotWritten => Definition { heading: "cannot write the lease of a volume: ", ..RESTRICTED },
-            Self::RelayUnavailable => {
-                Definition { template: "pods cannot reach the Kubernetes API through port {port}: {error}", ..RESTRICTED }
-            }
+            Self::RelayUnavailable => restricted("pods cannot reach the Kubernetes API through port {port}: {error}"),
+            Self::ServerLost => Definition { template: "the server does not respond", ..PUBLIC },
+            Self::AgentAway => Definition { template: "the server's agent is silent", ..PUBLIC },
+            Self::Failing => restricted("it fails"),
+            Self::Unplaced => restricted("it has no working server"),
+            Self::RolledBack => restricted("its last upgrade failed"),
+            Self::Blocked => restricted("it waits for another object"),
+            Self::DataConflict => Definition {
+                template: "its data on {server} and the cluster's record disagree",
+                remedy: Some("roost cluster conflicts"),
+                ..RESTRICTED
+            },
+            Self::CopyIncomplete => restricted("the first copy to {server} is not complete yet"),
+            Self::CopyTooOld => restricted("the copy on {server} is {age} old, too old for a loss of {rpo}"),
+            Self::TooFewCopies => restricted("too few servers are up for {copies} copies"),
+            Self::PartDown => restricted("{server}:{path}: {fault}"),
+            Self::MountFailed => restricted("the mount on {server}: {error}"),
+            Self::StorageFull => restricted("it is {percent}% full"),
+            Self::SplitBrain => restricted("files in split brain: {count}"),
+            Self::ChunksLost => restricted("chunks without any copy: {count}"),
+            Self::TooFewReplicas => restricted("it has too few servers for {replicas} replicas"),
             Self::NetworkDegraded
             | Self::PortTaken
             | Self::VolumeFailed
@@ -95,7 +157,8 @@ impl ProblemCode {
             | Self::SecretKeysNotSaved
             | Self::DiscoveryUnavailable
             | Self::WakeUnavailable => RESTRICTED,
-            Self::Unknown => Definition { template: "a problem that this version of Roost does not know", ..RESTRICTED },
+            Self::VolumeUnreachable | Self::SnapshotFailed | Self::VolumeTaskFailed | Self::FailoverImpossible => RESTRICTED,
+            Self::Unknown => restricted("a problem that this version of Roost does not know"),
         }
     }
 }

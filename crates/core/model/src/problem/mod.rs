@@ -69,10 +69,10 @@ impl Problem {
         Self { object: Some(object), ..self }
     }
 
-    /// Sets the problem that this one follows from.
+    /// Sets the problem that this one follows from, if it is known.
     #[must_use]
-    pub fn with_cause(self, cause: Self) -> Self {
-        Self { cause: Some(Box::new(cause)), ..self }
+    pub fn with_cause(self, cause: Option<Self>) -> Self {
+        Self { cause: cause.map(Box::new), ..self }
     }
 
     /// Sets the command to run next.
@@ -138,6 +138,8 @@ mod tests {
         let relay = Problem::new(ProblemCode::RelayUnavailable).with_fact("error", "no {port}");
         assert_eq!(relay.to_string(), "pods cannot reach the Kubernetes API through port ?: no {port}");
         assert_eq!(Problem::new(ProblemCode::NetworkFailed).with_detail("no link").to_string(), "network: no link");
+        let part = Problem::new(ProblemCode::PartDown).with_fact("server", "s1").with_fact("path", "/srv");
+        assert_eq!(part.with_fact("fault", "it is starting").to_string(), "s1:/srv: it is starting");
     }
 
     #[test]
@@ -148,7 +150,7 @@ mod tests {
 
         let volume = Problem::new(ProblemCode::VolumeFailed).with_object(ObjectRef::new(ObjectKind::Volume, "payroll"));
         let volume = volume.with_fact("path", "/payroll").with_remedy("roost volume show payroll".to_owned());
-        let shown = full_disk().with_cause(volume.with_cause(full_disk())).redacted();
+        let shown = full_disk().with_cause(Some(volume.with_cause(Some(full_disk())))).redacted();
         assert!(!serde_json::to_string(&shown).unwrap().contains("payroll"), "{shown:?}");
         let cause = shown.cause.unwrap();
         assert_eq!((cause.code, cause.to_string()), (ProblemCode::VolumeFailed, HIDDEN.to_owned()));

@@ -1,6 +1,7 @@
 //! The manager's diagnosis of a container or instance. Clients show it, and derive none of their own.
 
 use super::{ContainerView, InstanceState};
+use crate::problem::ProblemCode;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -17,6 +18,18 @@ pub enum ProblemKind {
     RolledBack,
     /// An instance or an upgrade waits for another object, or a standalone container for its lost server.
     Blocked,
+}
+
+/// A workload's code has the same name in JSON as the kind that lists show.
+impl From<ProblemKind> for ProblemCode {
+    fn from(kind: ProblemKind) -> Self {
+        match kind {
+            ProblemKind::Failing => Self::Failing,
+            ProblemKind::Unplaced => Self::Unplaced,
+            ProblemKind::RolledBack => Self::RolledBack,
+            ProblemKind::Blocked => Self::Blocked,
+        }
+    }
 }
 
 /// The diagnosis of a container or of a job's instance.

@@ -5,6 +5,7 @@ use crate::{
     Bytes, Name, Span,
     cluster::transfer::InstanceFiles,
     image::{COMMIT_LABEL, SNAPSHOT_LABEL, VOLUMES_LABEL},
+    problem::ProblemCode,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -65,6 +66,9 @@ pub struct VolumeInspection {
     /// time since the promise ended.
     pub promised: i64,
     pub problem: Option<String>,
+    /// The code of `problem`. An agent of 0.2.0 omits it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problem_code: Option<ProblemCode>,
 }
 
 /// The request for `send` and `receive`, which are the two sides of a `treesync` session.

@@ -1,7 +1,9 @@
 //! The public API's requests and responses for volumes.
 
 use super::{Capabilities, Schedule, Storage, VolumeSnapshot};
-use crate::{Bytes, Name, Span, Timestamp, cluster::transfer::TransferProgress, reader::content, view::VolumeView};
+use crate::{
+    Bytes, Name, Span, Timestamp, cluster::transfer::TransferProgress, problem::Problem, reader::content, view::VolumeView,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -115,6 +117,9 @@ pub struct VolumeDetails {
     pub progress: Option<TransferProgress>,
     /// One message for each problem with the volume.
     pub problems: Vec<String>,
+    /// The same problems as values. In `problems`, a remedy has a line of its own after its problem.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub coded_problems: Vec<Problem>,
     /// The instances that mount a volume of this name. A manager of an earlier version omits it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub instances: Option<Vec<crate::InstanceId>>,

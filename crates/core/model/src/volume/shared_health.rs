@@ -1,6 +1,6 @@
 //! The health of a share (NFS export) or pool (GlusterFS or MooseFS file system), as the API reports it.
 
-use crate::{Bytes, Name};
+use crate::{Bytes, Name, problem::Problem};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -25,6 +25,9 @@ pub struct StorageHealth {
     pub damaged: u64,
     /// The current problems, one message each.
     pub problems: Vec<String>,
+    /// The same problems as values, in the same order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub coded_problems: Vec<Problem>,
     /// A suggested command to fix the problems.
     pub fix: Option<String>,
 }

@@ -207,7 +207,7 @@ mod tests {
     #[test]
     fn log_lines_are_code_and_are_not_repeated() {
         let (facts, last_lines) = (vec!["last failure: web/1".to_owned()], vec!["no host".to_owned(); 2]);
-        let notice = explanation(Tone::Bad, &Explanation { answer: String::new(), facts, last_lines, fix: None });
+        let notice = explanation(Tone::Bad, &Explanation { answer: String::new(), facts, last_lines, fix: None, problem: None });
         assert_eq!(notice.lines, ["last failure: web/1"]);
         assert_eq!(notice.code, "no host");
     }

@@ -14,7 +14,6 @@ use api::{
     ClusterState, Name, Timestamp,
     alert::{AlertSettings, Condition},
     backup::BackupView,
-    cluster::server::Liveness,
     network::{connectivity::Outcome, request_chain::Status},
     object::{ObjectKind, ObjectRef},
     project::ProjectId,
@@ -101,13 +100,9 @@ pub struct Inputs<'a> {
 }
 
 impl Inputs<'_> {
-    fn is_silent(&self, server: &Name) -> bool {
-        matches!(self.state.liveness(server), Liveness::Lost | Liveness::AgentAway) && self.state.servers.contains_key(server)
-    }
-
     /// Returns the key of the server's alert in a project, if the server does not respond.
     fn lost(&self, server: &Name, project: ProjectId) -> Option<AlertKey> {
-        self.is_silent(server).then(|| AlertKey::lost_server(server, project))
+        self.state.outage(server).is_some().then(|| AlertKey::lost_server(server, project))
     }
 }
 

@@ -72,9 +72,7 @@ fn container(inputs: &Inputs<'_>, spec: &ContainerSpec, found: &mut Detection) {
 
 /// Returns the alert of a lost server that has an instance or the data of a workload.
 pub(super) fn lost_server_of(inputs: &Inputs<'_>, workload: &Name, project: ProjectId) -> Option<AlertKey> {
-    let homes = inputs.state.job_plans.get(workload).into_iter().flat_map(|plan| &plan.homes).map(|home| &home.server);
-    let placed = inputs.state.placements_named(workload).map(|(_, one)| &one.server);
-    placed.chain(homes).find_map(|server| inputs.lost(server, project))
+    diagnosis::servers_of(inputs.state, workload, None).into_iter().find_map(|server| inputs.lost(server, project))
 }
 
 /// Describes each lost server for the default project, and for every other project in which it has consequences.

@@ -11,7 +11,7 @@ use crate::{
 };
 use api::{
     ClusterState, Name, Timestamp,
-    plan::{JobPlan, Placement, RolloutState},
+    plan::{JobPlan, Placement, RolloutState, Waiting},
     spec::JobSpec,
     view::{JobDiagnosis, JobState, ProblemKind},
 };
@@ -106,14 +106,19 @@ fn rollout_state(spec: &JobSpec, plan: &JobPlan) -> Option<RolloutState> {
 }
 
 fn plan_problem(spec: &JobSpec, plan: &JobPlan) -> Option<ProblemKind> {
-    if plan.waiting.iter().any(|slot| slot.paused) {
-        Some(ProblemKind::Failing)
-    } else if plan.waiting.iter().any(|slot| slot.is_unplaced()) {
-        Some(ProblemKind::Unplaced)
-    } else if matches!(rollout_state(spec, plan), Some(RolloutState::RollingBack | RolloutState::RolledBack)) {
-        Some(ProblemKind::RolledBack)
+    let is_undone = matches!(rollout_state(spec, plan), Some(RolloutState::RollingBack | RolloutState::RolledBack));
+    let of_rollout = if is_undone { Some(ProblemKind::RolledBack) } else { plan.hold.is_some().then_some(ProblemKind::Blocked) };
+    plan.waiting.iter().map(waiting_problem).chain(of_rollout).min()
+}
+
+/// Returns the problem of a slot that has no instance.
+pub(super) const fn waiting_problem(slot: &Waiting) -> ProblemKind {
+    if slot.paused {
+        ProblemKind::Failing
+    } else if slot.is_unplaced() {
+        ProblemKind::Unplaced
     } else {
-        (plan.hold.is_some() || !plan.waiting.is_empty()).then_some(ProblemKind::Blocked)
+        ProblemKind::Blocked
     }
 }
 

@@ -1,9 +1,12 @@
 //! Decides what is wrong with a container, an instance or a job. `roost why`, lists, filters, metrics and the overview all show
 //! this result, so they cannot contradict each other.
 
+mod causes;
 mod instance;
 mod job;
 
+pub use causes::problem_of;
+pub(crate) use causes::servers_of;
 pub use instance::{Finding, of_container, of_instance, of_instances};
 pub(crate) use job::failed_run;
 pub use job::{of_job, of_job_sampling, of_job_visiting, slot_counts};

@@ -52,7 +52,7 @@ fn explain_inactive(state: &ClusterState, spec: &JobSpec, now: Timestamp) -> Opt
         let next = cron::Times::parse(schedule).ok().and_then(|times| Some(times.format(times.next(handled)?)));
         let mut facts = vec![format!("{run}: {message}")];
         facts.extend(next.map(|time| format!("the next run is on {time}")));
-        return Some(Explanation { answer: format!("the latest run of {name} failed"), facts, last_lines, fix });
+        return Some(Explanation { answer: format!("the latest run of {name} failed"), facts, last_lines, fix, problem: None });
     }
     let mut facts = cron::describe(schedule, handled);
     let latest = crate::workload::runs::list(state, spec).pop();
@@ -71,5 +71,5 @@ fn explain_task(state: &ClusterState, spec: &JobSpec, target: &Target) -> Option
     };
     let (message, last_lines) = split_failure(failure);
     let fix = spec.run.is_none().then(|| format!("to run it again: roost job restart {name}"));
-    Some(Explanation { answer: format!("task {name} has failed: {message}"), facts: Vec::new(), last_lines, fix })
+    Some(Explanation { answer: format!("task {name} has failed: {message}"), facts: Vec::new(), last_lines, fix, problem: None })
 }

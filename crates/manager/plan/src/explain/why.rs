@@ -202,13 +202,13 @@ fn explain_placed(view: &ClusterView<'_>, display: &str, one: &Placement, found:
     facts.extend(report.and_then(|report| describe_crash(view, report)).map(|crash| format!("it {crash}")));
     facts.extend(server_fact(view, server));
     let last_lines = report.map(|report| report.last_lines.clone()).unwrap_or_default();
-    Explanation { answer: format!("{display} {state}"), facts, last_lines, fix: None }
+    Explanation { answer: format!("{display} {state}"), facts, last_lines, fix: None, problem: None }
 }
 
 /// Whether an instance's message is about a data conflict that holds it. The explanation lists such conflicts separately.
 fn reports_hold(view: &ClusterView<'_>, one: &Placement) -> bool {
     view.report(one).is_some_and(|report| report.message.is_some())
-        && crate::storage::conflicts::holding(view.state, one).is_some()
+        && crate::storage::conflicts::holding(view.state, &[one]).is_some()
 }
 
 fn describe_exit(report: &InstanceReport) -> String {
@@ -306,7 +306,7 @@ fn explain_job(view: &ClusterView<'_>, spec: &JobSpec) -> Explanation {
     };
     let mut outputs = unhealthy.iter().filter_map(|(_, found)| Some(found.report?.last_lines.clone()));
     let last_lines = outputs.find(|lines| !lines.is_empty()).unwrap_or_default();
-    let mut why = with_last_failure(Explanation { answer, facts, last_lines, fix }, &plan);
+    let mut why = with_last_failure(Explanation { answer, facts, last_lines, fix, problem: None }, &plan);
     let rollout = plan.rollout.iter().find(|rollout| rollout.to == spec.revision && why.last_lines.is_empty());
     if let Some(failure) = rollout.and_then(|rollout| rollout.message.as_deref()) {
         why.last_lines = split_failure(failure).1;

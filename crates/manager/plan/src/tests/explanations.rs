@@ -218,3 +218,26 @@ fn answers_to_why() {
     error: web was removed; its last instances are stopping
     ");
 }
+
+/// Returns the code and the object of a target's problem, followed by those of its causes.
+fn causes(world: &World, target: &str) -> Vec<String> {
+    let problem = crate::diagnosis::problem_of(&world.state, &target.parse().unwrap(), world.now);
+    let chain = std::iter::successors(problem.as_ref(), |problem| problem.cause.as_deref());
+    chain.map(|problem| format!("{:?} {}", problem.code, problem.object.as_ref().unwrap())).collect()
+}
+
+#[test]
+fn a_problem_follows_a_dependency_to_its_lost_server() {
+    let mut world = three_servers("job db 1 on=s3\nsettle");
+    assert!(causes(&world, "db").is_empty() && causes(&world, "db/1").is_empty() && causes(&world, "s3").is_empty());
+    world.run("lose s3\nsettle\njob web 1 after=db\nsettle");
+    assert_eq!(causes(&world, "web"), ["Blocked job web", "Unplaced job db", "ServerLost server s3"]);
+    assert_eq!(causes(&world, "db/1"), ["Unplaced container db/1", "ServerLost server s3"]);
+    assert_eq!(causes(&world, "s3"), ["ServerLost server s3"]);
+}
+
+#[test]
+fn a_job_that_fits_nowhere_does_not_follow_from_a_lost_server() {
+    let world = three_servers("lose s3\njob big 1 memory=64G\nsettle");
+    assert_eq!(causes(&world, "big"), ["Unplaced job big"]);
+}

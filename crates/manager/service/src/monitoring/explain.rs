@@ -35,8 +35,10 @@ impl Explainer {
         if !is_workload && actor.may(Verb::Inspect).is_err() {
             return Err(admit::target::no_container(&state, target));
         }
-        let explanation = plan::storage::shared::explain(&state, target, plan::why(&state, target, clock::now()))?;
+        let now = clock::now();
+        let explanation = plan::storage::shared::explain(&state, target, plan::why(&state, target, now))?;
         let mut explanation = self.autoscalers.explain(&state, target, explanation);
+        explanation.problem = plan::diagnosis::problem_of(&state, target, now).map(Box::new);
         explanation.facts.extend(wait.filter(|_| is_workload).map(|cause| format!("a change of its manifest waits: {cause}")));
         Ok(self.volumes.add_problems(&state, target, explanation))
     }

@@ -7,6 +7,7 @@ use super::{
 use crate::{engine::context::AgentContext, files::archive};
 use model::{
     Bytes, Error, Result,
+    problem::ProblemCode,
     volume::{
         Driver, Role, Storage,
         agent_request::{Create, Origin, VolumeInspection},
@@ -207,22 +208,27 @@ pub fn inspect(ctx: &AgentContext, name: &str) -> Result<VolumeInspection> {
     let promised =
         lease.map_or(0, |lease| state.gate.volume_mut(name).promise(now, lease).until.cast_signed() - now.cast_signed());
     let known = state.gate.volumes.get(name);
-    let (held, problem) =
-        known.map(|known| (known.held_epoch(), known.failure.clone().or(known.warning.clone()))).unwrap_or_default();
+    let (held, failure, warning) =
+        known.map(|known| (known.held_epoch(), known.failure.clone(), known.warning.clone())).unwrap_or_default();
     drop(state);
     // A former copy may have been removed while this waited to mount it.
     let is_removed = || held.is_none() && !disk.location.store_dir().exists() && disk.location.storage.driver == Driver::Btrfs;
     let missing = disk.driver.attach(&disk.location).err().filter(|_| !is_removed()).or_else(|| held.and(disk.live().err()));
     let room = nix::sys::statvfs::statvfs(&disk.location.live()).ok();
+    let held = held.filter(|_| missing.is_none());
+    let failure = missing.map(|error| volume_error(ctx, name)(error).message).or(failure);
+    let code = if failure.is_some() { ProblemCode::VolumeFailed } else { ProblemCode::SnapshotFailed };
+    let problem = failure.or(warning);
     Ok(VolumeInspection {
         path: disk.location.path().display().to_string(),
         free: room.map(|room| Bytes(room.blocks_available().saturating_mul(room.fragment_size()))),
         snapshots: disk.list(SNAPSHOTS),
         arrived: disk.list(ARRIVED),
-        held: held.filter(|_| missing.is_none()),
+        held,
         has_copy: disk.complete_copy().is_ok_and(|tree| tree.is_some()),
         promised,
-        problem: missing.map(|error| volume_error(ctx, name)(error).message).or(problem),
+        problem_code: problem.is_some().then_some(code),
+        problem,
         storage: disk.location.storage,
     })
 }

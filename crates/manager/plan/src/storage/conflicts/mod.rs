@@ -20,7 +20,10 @@ use api::{
     resource::{Db, Kind, Spec},
     volume::anonymous::Slot,
 };
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 /// Returns the conflicts that are in force.
 pub fn active(state: &ClusterState) -> impl Iterator<Item = &DataConflict> {
@@ -96,9 +99,10 @@ pub(crate) fn holds(state: &ClusterState) -> Holds {
     all
 }
 
-/// Returns a conflict that holds an instance.
-pub(crate) fn holding<'a>(state: &'a ClusterState, placement: &Placement) -> Option<&'a DataConflict> {
-    active(state).find(|conflict| held_by(state, conflict).iter().any(|one| one.id == placement.id))
+/// Returns a conflict that holds one of these instances.
+pub(crate) fn holding<'a>(state: &'a ClusterState, placements: &[&Placement]) -> Option<&'a DataConflict> {
+    let ids: BTreeSet<InstanceId> = placements.iter().map(|one| one.id).collect();
+    active(state).find(|conflict| held_by(state, conflict).iter().any(|one| ids.contains(&one.id)))
 }
 
 /// Returns the placements that a conflict holds.

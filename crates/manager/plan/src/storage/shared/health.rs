@@ -4,6 +4,8 @@ use super::{find, report, volumes};
 use api::{
     ClusterState, Name, Result, Target,
     cluster::server::Liveness,
+    object::ObjectRef,
+    problem::{Problem, ProblemCode},
     resource::{
         Record,
         pool::{self, PoolType, REPLICA_SET_SIZE},
@@ -46,7 +48,10 @@ pub fn health(state: &ClusterState, record: &Record) -> Option<StorageHealth> {
         let fault = fault.or(orphaned.map(|_| "it cannot reach the master".to_owned()));
         (health.pending, health.damaged) = (health.pending.max(pending), health.damaged.max(damaged));
         health.settled &= fault.is_none() || state.liveness(place.server) != Liveness::Alive;
-        health.problems.extend(fault.iter().map(|fault| format!("{}:{}: {fault}", place.server, place.path)));
+        if let Some(fault) = &fault {
+            let problem = Problem::new(ProblemCode::PartDown).with_fact("server", place.server).with_fact("path", place.path);
+            add_problem(&mut health, record, problem.with_fact("fault", fault).with_cause(state.outage(place.server)));
+        }
         health.parts.push(PartHealth {
             server: place.server.clone(),
             path: place.path.to_owned(),
@@ -55,10 +60,15 @@ pub fn health(state: &ClusterState, record: &Record) -> Option<StorageHealth> {
             fault,
         });
     }
-    add_mounts(state, record, &mut health);
-    health.problems.extend(data_problems(&source, &health));
+    let is_unusable = is_down(&source, &health.parts);
+    // Of several parts that are down, none is the one cause.
+    let outage = health.coded_problems.first().filter(|_| is_unusable && health.coded_problems.len() == 1).cloned();
+    add_mounts(state, record, outage.as_ref(), &mut health);
+    for problem in data_problems(&source, &health) {
+        add_problem(&mut health, record, problem);
+    }
     health.fix = suggest_fix(name, &source, &health.parts);
-    health.state = if is_down(&source, &health.parts) {
+    health.state = if is_unusable {
         StorageState::Down
     } else if !health.problems.is_empty() {
         StorageState::Degraded
@@ -68,6 +78,11 @@ pub fn health(state: &ClusterState, record: &Record) -> Option<StorageHealth> {
         StorageState::Healthy
     };
     Some(health)
+}
+
+fn add_problem(health: &mut StorageHealth, record: &Record, problem: Problem) {
+    health.problems.push(problem.to_string());
+    health.coded_problems.push(problem.with_object(ObjectRef::new(record.spec.kind(), &record.name)));
 }
 
 fn role(source: &Source, index: usize) -> &'static str {
@@ -82,7 +97,8 @@ fn role(source: &Source, index: usize) -> &'static str {
     }
 }
 
-fn add_mounts(state: &ClusterState, record: &Record, health: &mut StorageHealth) {
+/// Adds the state of each live server's mount. `outage` is a problem that makes the whole share or pool unusable.
+fn add_mounts(state: &ClusterState, record: &Record, outage: Option<&Problem>, health: &mut StorageHealth) {
     for server in state.servers.keys().filter(|server| state.liveness(server) == Liveness::Alive) {
         let said = report(state, server, &record.name);
         health.settled &= said.is_some_and(|said| said.changed == record.changed);
@@ -93,23 +109,24 @@ fn add_mounts(state: &ClusterState, record: &Record, health: &mut StorageHealth)
             }
             Some(MountState::Failed(why)) => {
                 health.settled = false;
-                health.problems.push(format!("the mount on {server}: {why}"));
+                let problem = Problem::new(ProblemCode::MountFailed).with_fact("server", server).with_fact("error", why);
+                add_problem(health, record, problem.with_cause(outage.cloned()));
             }
             Some(MountState::Absent) | None => {}
         }
     }
 }
 
-fn data_problems(source: &Source, health: &StorageHealth) -> Vec<String> {
+fn data_problems(source: &Source, health: &StorageHealth) -> Vec<Problem> {
     let full = health
         .space
         .filter(|space| space.used_percent >= FULL_PERCENT)
-        .map(|space| format!("it is {}% full", space.used_percent));
+        .map(|space| Problem::new(ProblemCode::StorageFull).with_fact("percent", space.used_percent));
     let Source::Pool(pool) = source else { return full.into_iter().collect() };
-    let what = if pool.kind == PoolType::Gluster { "files in split brain" } else { "chunks without any copy" };
-    let damaged = (health.damaged > 0).then(|| format!("{what}: {}", health.damaged));
+    let code = if pool.kind == PoolType::Gluster { ProblemCode::SplitBrain } else { ProblemCode::ChunksLost };
+    let damaged = (health.damaged > 0).then(|| Problem::new(code).with_fact("count", health.damaged));
     let few = (pool::count_servers(&pool.parts) < pool.replicas.into())
-        .then(|| format!("it has too few servers for {} replicas", pool.replicas));
+        .then(|| Problem::new(ProblemCode::TooFewReplicas).with_fact("replicas", pool.replicas));
     [full, damaged, few].into_iter().flatten().collect()
 }
 

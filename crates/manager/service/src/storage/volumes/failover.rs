@@ -14,6 +14,7 @@ use admit::{Actor, access::Caller};
 use api::{
     ClusterState, Error, Kind, Name, Result, Span, Timestamp,
     cluster::{event::EventReason, generations::ConflictSubject, server::Liveness, store_key},
+    problem::{Problem, ProblemCode},
     view::ChangeSummary,
     volume::{
         Departure, Volume,
@@ -208,18 +209,20 @@ fn check_some_user_fits(state: &ClusterState, volume: &Volume, group: &Group, ch
         .map_err(|refusal| nothing_can_run(&volume.name, &chosen.server, &refusal))
 }
 
-/// Returns the reasons why a volume could not fail over automatically now, one sentence each.
-pub fn failover_problems(state: &ClusterState, volume: &Volume) -> Vec<String> {
+/// Returns the reasons why a volume could not fail over automatically now.
+pub fn failover_problems(state: &ClusterState, volume: &Volume) -> Vec<Problem> {
     let Some(wanted) = volume.replication else { return Vec::new() };
+    let of_copy =
+        |code: ProblemCode, server: &Name| Problem::new(code).with_fact("server", server).with_cause(state.outage(server));
     let late = volume.copies.iter().filter_map(|(server, taken)| match taken.map(|taken| clock::now().since(taken)) {
-        None => Some(format!("the first copy to {server} is not complete yet")),
+        None => Some(of_copy(ProblemCode::CopyIncomplete, server)),
         Some(age) if age > wanted.max_copy_age() => {
-            Some(format!("the copy on {server} is {age} old, too old for a loss of {}", wanted.rpo))
+            Some(of_copy(ProblemCode::CopyTooOld, server).with_fact("age", age).with_fact("rpo", wanted.rpo))
         }
         Some(_) => None,
     });
-    let few =
-        (volume.copies.len() + 1 < wanted.copies.into()).then(|| format!("too few servers are up for {} copies", wanted.copies));
+    let few = (volume.copies.len() + 1 < wanted.copies.into())
+        .then(|| Problem::new(ProblemCode::TooFewCopies).with_fact("copies", wanted.copies));
     let apart = match members(state, volume, &plan::storage::volume::group(state, &volume.name)) {
         Err(error) => Some(error.message),
         Ok((_, all))
@@ -229,5 +232,5 @@ pub fn failover_problems(state: &ClusterState, volume: &Volume) -> Vec<String> {
         }
         Ok(_) => None,
     };
-    late.chain(few).chain(apart).collect()
+    late.chain(few).chain(apart.map(|why| Problem::new(ProblemCode::FailoverImpossible).with_detail(why))).collect()
 }

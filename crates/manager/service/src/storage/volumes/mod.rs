@@ -32,6 +32,7 @@ use api::{
     cluster::event::EventReason,
     object::{ObjectKind, ObjectRef},
     path,
+    problem::{Problem, ProblemCode},
     view::ChangeSummary,
     volume::agent_request::VolumeInspection,
 };
@@ -109,7 +110,9 @@ impl Volumes {
 
     /// Shows the error of a background task with its volume. Only the first error of a series becomes an event.
     pub fn set_error(&self, name: &str, task: &str, reason: EventReason, error: Error) {
-        if self.tracker.with_entry(name, |tracked| tracked.errors.insert(task.to_owned(), error.clone())).is_none() {
+        let problem = Problem { remedy: error.hint, ..Problem::new(ProblemCode::VolumeTaskFailed) }.with_detail(&error.message);
+        let problem = problem.with_fact("reason", serde_json::json!(reason).as_str().unwrap_or_default());
+        if self.tracker.with_entry(name, |tracked| tracked.errors.insert(task.to_owned(), problem)).is_none() {
             self.record_event(&SYSTEM, name, reason, error.message);
         }
     }

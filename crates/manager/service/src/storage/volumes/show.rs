@@ -1,9 +1,10 @@
 //! Lists volumes, and shows one with the live state that its servers report.
 
-use super::{Selector, Volumes, failover::failover_problems};
+use super::{Selector, Volumes, failover::failover_problems, volume_ref};
 use api::{
     ClusterState, Name, Result, Target,
     collections::Order as _,
+    problem::{Problem, ProblemCode},
     project::ProjectScope,
     view::{Explanation, VolumeView},
     volume::request::{SnapshotOnServer, VolumeDetails},
@@ -25,11 +26,13 @@ impl Volumes {
     pub fn add_problems(&self, state: &ClusterState, target: &Target, mut why: Explanation) -> Explanation {
         let job = state.jobs.get(&target.name).map(|job| &job.template);
         let template = job.or(state.containers.get(&target.name).map(|spec| &spec.template));
-        let troubles =
-            |name| self.tracker.errors(name).into_iter().chain(admit::volume::moves::misplaced_data_error(state, name));
-        for trouble in template.into_iter().flat_map(|template| template.volumes()).flat_map(troubles) {
-            why.facts.push(trouble.message);
-            why.fix = trouble.hint.or(why.fix);
+        for name in template.into_iter().flat_map(|template| template.volumes()) {
+            let failing = self.tracker.errors(name).into_iter().map(|problem| (problem.to_string(), problem.remedy));
+            let misplaced = admit::volume::moves::misplaced_data_error(state, name).map(|error| (error.message, error.hint));
+            for (fact, fix) in failing.chain(misplaced) {
+                why.facts.push(fact);
+                why.fix = fix.or(why.fix);
+            }
         }
         why
     }
@@ -42,7 +45,7 @@ impl Volumes {
 
     pub(super) async fn details(&self, state: &ClusterState, view: VolumeView) -> VolumeDetails {
         let (name, record) = (view.name.clone(), view.record.clone().unwrap_or_default());
-        let troubles = self.tracker.errors(&name).into_iter().flat_map(|error| [error.message].into_iter().chain(error.hint));
+        let mut problems = [self.tracker.errors(&name), failover_problems(state, &record)].concat();
         let mut details = VolumeDetails {
             capabilities: record.capabilities(),
             path: None,
@@ -50,21 +53,33 @@ impl Volumes {
             ready: view.server.is_none(),
             snapshots: Vec::new(),
             progress: record.moving.as_ref().and_then(|_| self.tracker.with_entry(&name, |tracked| tracked.progress)),
-            problems: troubles.chain(failover_problems(state, &record)).collect(),
+            problems: Vec::new(),
+            coded_problems: Vec::new(),
             instances: Some(plan::storage::volume::slots::instances(state, &name).map(|(_, one)| one.id).collect()),
             view,
         };
         for server in servers(state, &details.view) {
             let is_holder = details.view.server.as_ref() == Some(&server);
-            let seen = self.inspect(&server, &name).await;
-            let Ok(seen) = seen.map_err(|error| details.problems.extend(is_holder.then_some(error.message))) else { continue };
+            let seen = match self.inspect(&server, &name).await {
+                Ok(seen) => seen,
+                Err(error) => {
+                    let problem = Problem::new(ProblemCode::VolumeUnreachable).with_detail(error.message);
+                    problems.extend(is_holder.then(|| problem.with_cause(state.outage(&server))));
+                    continue;
+                }
+            };
             if is_holder {
                 details.ready = details.view.record.is_none() || seen.held == Some(record.epoch);
                 (details.path, details.free) = (Some(seen.path), seen.free);
             }
-            details.problems.extend(seen.problem);
+            let code = seen.problem_code.unwrap_or(ProblemCode::Unknown);
+            problems.extend(seen.problem.map(|text| Problem::new(code).with_detail(text)));
             let snapshots = seen.snapshots.into_iter().map(|snapshot| SnapshotOnServer { snapshot, server: server.clone() });
             details.snapshots.extend(snapshots);
+        }
+        for problem in problems {
+            details.problems.extend(std::iter::once(problem.to_string()).chain(problem.remedy.clone()));
+            details.coded_problems.push(problem.with_object(volume_ref(&name)));
         }
         details.snapshots.order_by_key(|one| one.snapshot.taken);
         details

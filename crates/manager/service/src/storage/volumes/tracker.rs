@@ -1,6 +1,6 @@
 //! The manager's in-memory state of volumes. It is lost when the manager restarts.
 
-use api::{Error, cluster::transfer::TransferProgress, volume::lease::TakeoverTimer};
+use api::{cluster::transfer::TransferProgress, problem::Problem, volume::lease::TakeoverTimer};
 use base::sync::IgnorePoison as _;
 use std::{
     collections::BTreeMap,
@@ -18,7 +18,7 @@ pub struct TrackedVolume {
     pub lease: Option<(u64, TakeoverTimer)>,
     pub progress: Option<TransferProgress>,
     /// The current error of each failing task, keyed by task.
-    pub errors: BTreeMap<String, Error>,
+    pub errors: BTreeMap<String, Problem>,
 }
 
 impl VolumeTracker {
@@ -30,7 +30,7 @@ impl VolumeTracker {
         work(self.lock().entry(name.to_owned()).or_default())
     }
 
-    pub fn errors(&self, name: &str) -> Vec<Error> {
+    pub fn errors(&self, name: &str) -> Vec<Problem> {
         self.lock().get(name).into_iter().flat_map(|notes| notes.errors.values().cloned()).collect()
     }
 }

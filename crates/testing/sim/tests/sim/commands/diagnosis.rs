@@ -130,6 +130,10 @@ fn a_container_waits_for_its_lost_server_and_a_job_needs_another() {
         let expected = [("web".to_owned(), ProblemKind::Unplaced), ("lone".to_owned(), ProblemKind::Blocked)];
         eventually(TIMEOUT, "both have a problem", || problems(lab) == expected);
         assert_eq!(lab.job("web").diagnosed().state, JobState::Waiting);
+        let problem = lab.get::<serde_json::Value>(&["why", "lone"])["problem"].clone();
+        assert_eq!(problem["code"], "blocked", "{problem}");
+        assert_eq!(problem["cause"]["code"], "server_lost", "{problem}");
+        assert_eq!(problem["cause"]["object"]["name"], "s2", "{problem}");
     });
 }
 
