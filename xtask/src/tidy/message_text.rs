@@ -1,8 +1,9 @@
 //! Finds code that matches on the text of one of Roost's own messages, instead of reading a code or a type.
 //!
-//! A pattern is a string that code searches for or compares with: a literal, or a constant of the same file. A pattern is refused
-//! if it is searched in a field named `message`, or if it is a phrase that Roost writes somewhere. The words of other programs are
-//! therefore allowed, unless Roost happens to write them too. [`LIST`] has those cases.
+//! A pattern is a string that code searches for, compares with, or has in the arm of a `match`: a literal, a format string, or a
+//! constant of the same file. A pattern is refused if it is a phrase that Roost writes somewhere. In a field named `message`, every
+//! pattern is refused, and so is a constant of another file. The words of other programs are therefore allowed, unless Roost
+//! happens to write them too. [`LIST`] has those cases.
 
 use super::{Finding, workspace::Workspace};
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
@@ -61,14 +62,17 @@ fn parse_entry(line: &str) -> Option<(&str, &str)> {
     rest.rsplit_once("\" # ").map(|(text, _)| (path, text))
 }
 
-/// Returns a file that writes a pattern, if the pattern is a phrase: several words, or a heading such as `warning: `.
+/// Returns a file that writes a pattern, if the pattern is a phrase: several words, or a heading such as `warning: `. A title
+/// such as `Last Seen` is not a phrase, and a file that puts the pattern in quotation marks only quotes it.
 fn find_writer<'a>(written: &[(&'a str, &str)], pattern: &str) -> Option<&'a str> {
-    let words = pattern.split(' ').filter(|word| word.contains(char::is_alphabetic)).count();
-    if !pattern.contains(char::is_lowercase) || (words < 2 && !pattern.ends_with(": ")) {
+    let words = pattern.split(' ').filter(|word| word.contains(char::is_alphabetic) && !word.starts_with('{')).count();
+    let is_title = pattern.split(' ').all(|word| word.starts_with(char::is_uppercase));
+    if is_title || !pattern.contains(char::is_lowercase) || (words < 2 && !pattern.ends_with(": ")) {
         return None;
     }
     let starts_word = |before: &str| !before.ends_with(char::is_alphabetic) || !pattern.starts_with(char::is_alphabetic);
-    let has_pattern = |text: &str| text.contains(pattern) && text.match_indices(pattern).any(|(at, _)| starts_word(&text[..at]));
+    let is_start = |before: &str| starts_word(before) && !before.ends_with('"');
+    let has_pattern = |text: &str| text.contains(pattern) && text.match_indices(pattern).any(|(at, _)| is_start(&text[..at]));
     written.iter().find(|(_, text)| has_pattern(text)).map(|(path, _)| *path)
 }
 
@@ -158,6 +162,20 @@ fn searches_for_variable(closure: &[Token]) -> bool {
     })
 }
 
+/// Returns the strings of the pattern with which `tokens` start, if it is in the arm of a `match` or in `matches!`.
+fn arm_patterns(tokens: &[Token]) -> Vec<Literal> {
+    use Token::{Group, Mark, Text, Word};
+    match tokens {
+        [Text(literal), Mark('='), Mark('>'), ..] | [Text(literal), Mark('|'), Text(_), ..] => vec![literal.clone()],
+        [Text(literal), Word(keyword), ..] if keyword == "if" => vec![literal.clone()],
+        [Word(variant), Group(inner), Mark('='), Mark('>'), ..] if variant.starts_with(char::is_uppercase) => literals(inner),
+        [Word(name), Mark('!'), Group(inner), ..] if name == "matches" => {
+            inner.split(|token| matches!(token, Mark(','))).skip(1).flat_map(literals).collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
 struct Pattern {
     literal: Literal,
     /// Whether it is searched in a field named `message`.
@@ -180,7 +198,10 @@ impl Scan {
         let mut scan = Self { literals: literals(&tokens), ..Self::default() };
         scan.walk(&tokens);
         for (name, is_in_message) in std::mem::take(&mut scan.searched_names) {
-            for literal in scan.constants.get(&name).cloned().unwrap_or_default() {
+            let is_foreign = is_in_message && !name.contains(char::is_lowercase);
+            let line = || source.lines().position(|line| line.contains(name.as_str())).map_or(1, |index| index + 1);
+            let foreign = is_foreign.then(|| vec![Literal { text: name.clone(), line: line(), column: 0 }]);
+            for literal in scan.constants.get(&name).cloned().or(foreign).unwrap_or_default() {
                 scan.add_pattern(literal, is_in_message);
             }
         }
@@ -194,19 +215,22 @@ impl Scan {
     }
 
     fn add_pattern(&mut self, literal: Literal, is_in_message: bool) {
-        self.patterns.push(Pattern { literal, is_in_message });
+        if !self.patterns.iter().any(|known| known.literal == literal && (known.is_in_message || !is_in_message)) {
+            self.patterns.push(Pattern { literal, is_in_message });
+        }
     }
 
     fn walk(&mut self, tokens: &[Token]) {
         use Token::{Group, Mark, Text, Word};
         for at in 0..tokens.len() {
             let (before, rest) = tokens.split_at(at);
+            let is_in_message = matches!(before, [.., Mark('.'), Word(field)] if field == "message");
+            arm_patterns(rest).into_iter().for_each(|literal| self.add_pattern(literal, false));
             match rest {
                 [Group(inner), ..] => self.walk(inner),
-                [Mark('=' | '!'), Mark('='), Text(literal), ..] => self.add_pattern(literal.clone(), false),
-                [Mark('.'), Word(method), Group(arguments), ..] if is_search(method) => {
-                    self.add_search(arguments, matches!(before, [.., Mark('.'), Word(field)] if field == "message"));
-                }
+                [Mark('=' | '!'), Mark('='), Text(literal), ..] => self.add_pattern(literal.clone(), is_in_message),
+                [Mark('=' | '!'), Mark('='), Word(name), ..] => self.searched_names.push((name.clone(), is_in_message)),
+                [Mark('.'), Word(method), Group(arguments), ..] if is_search(method) => self.add_search(arguments, is_in_message),
                 [Word(keyword), Word(name), Mark(':'), item @ ..] if keyword == "const" || keyword == "static" => {
                     let item = item.split(|token| matches!(token, Mark(';'))).next().unwrap_or_default();
                     self.constants.insert(name.clone(), literals(item));
@@ -223,11 +247,11 @@ impl Scan {
     }
 
     fn add_search(&mut self, arguments: &[Token], is_in_message: bool) {
-        match arguments {
-            [Token::Text(literal), ..] => self.add_pattern(literal.clone(), is_in_message),
-            [Token::Word(name)] | [Token::Word(name), Token::Mark(','), ..] => {
-                self.searched_names.push((name.clone(), is_in_message));
-            }
+        use Token::{Group, Mark, Text, Word};
+        match arguments.split(|token| matches!(token, Mark(','))).next().unwrap_or_default() {
+            [Text(literal), ..] => self.add_pattern(literal.clone(), is_in_message),
+            [Word(name)] | [.., Mark(':'), Word(name)] => self.searched_names.push((name.clone(), is_in_message)),
+            [Mark('&'), Word(name), Mark('!'), Group(inner)] if name == "format" => self.add_search(inner, is_in_message),
             _ => {}
         }
     }
@@ -242,6 +266,7 @@ mod tests {
         /// Not to be confused with: no such device.
         fn full() -> String { format!("the disk is nearly full: {free} is left") }
         fn warn() -> String { format!("warning: {text}") }
+        fn table() -> [&str; 2] { ["Last Seen", "the line \"dump complete\" is missing"] }
         #[cfg(test)] mod tests { const OUTPUT: &str = "no such device"; }"#;
 
     fn findings(reader: &str, list: &str) -> Vec<String> {
@@ -254,6 +279,13 @@ mod tests {
         for reader in [
             r#"fn f() { text.contains("nearly full") }"#,
             r#"fn f() { ensure!(text != "nearly full") }"#,
+            r#"fn f() { match text { "a" | "nearly full" => 1, _ => 2 } }"#,
+            r#"fn f() { match text { "nearly full" | "a" => 1, _ => 2 } }"#,
+            r#"fn f() { match text { "nearly full" if is_late => 1, _ => 2 } }"#,
+            r#"fn f() { match text { Some("nearly full") => 1, _ => 2 } }"#,
+            r#"fn f() { matches!(text, "nearly full" | "a") }"#,
+            r#"fn f() { text.contains(&format!("nearly full")) }"#,
+            r#"fn f() { text == FULL || text.ends_with(Self::FULL) } const FULL: &str = "nearly full";"#,
             r#"fn f() { text.strip_suffix(FULL) } const FULL: &str = "nearly full";"#,
             r#"const ALL: [&str; 2] = ["a", "nearly full"]; fn f() { ALL.iter().any(|end| text.ends_with(*end)) }"#,
         ] {
@@ -261,6 +293,8 @@ mod tests {
         }
         assert_eq!(findings(r#"fn f() { line.starts_with("warning: ") }"#, ""), ["reader.rs message-text/warning: "]);
         assert_eq!(findings(r#"fn f() { error.message.contains("--flag") }"#, ""), ["reader.rs message-text/--flag"]);
+        assert_eq!(findings(r#"fn f() { error.message == "gone" }"#, ""), ["reader.rs message-text/gone"]);
+        assert_eq!(findings("fn f() { error.message.contains(disk::FULL) }", ""), ["reader.rs message-text/FULL"]);
     }
 
     #[test]
@@ -268,6 +302,7 @@ mod tests {
         for reader in [
             r#"fn f() { message.contains("database space exceeded") || other.contains("database space exceeded") }"#,
             r#"fn f() { stderr.contains("no such device") }"#,
+            r#"fn f() { match text { "Last Seen" | "dump complete" => "nearly full", _ => line.message.contains(query) } }"#,
             r#"fn f() { path.starts_with("disk") || text.contains("early full") || text.contains('"') }"#,
             r#"#[cfg(test)] mod tests { fn f() { error.message.contains("nearly full") } }"#,
         ] {

@@ -34,7 +34,7 @@ impl Source {
 /// Returns whether a path is test code: anything outside `src`, and `tests` or `tests.rs` inside it.
 fn is_test_path(path: &str) -> bool {
     let mut parts = path.split('/').skip_while(|part| *part != "src").peekable();
-    parts.peek().is_none() || parts.any(|part| part == "tests" || part == "tests.rs")
+    parts.peek().is_none() || parts.any(|part| part == "tests" || part == "tests.rs" || part.ends_with("_tests.rs"))
 }
 
 /// Returns whether an item with these attributes is compiled only for tests.
@@ -63,7 +63,13 @@ mod tests {
 
     #[test]
     fn tests_are_recognised_by_their_path() {
-        for path in ["crates/a/tests/b.rs", "crates/a/src/b/tests.rs", "crates/a/src/tests/b.rs", "crates/a/benches/b.rs"] {
+        for path in [
+            "crates/a/tests/b.rs",
+            "crates/a/src/b/tests.rs",
+            "crates/a/src/b_tests.rs",
+            "crates/a/src/tests/b.rs",
+            "crates/a/benches/b.rs",
+        ] {
             assert!(is_test_path(path), "{path}");
         }
         for path in ["crates/a/src/lib.rs", "crates/tests/src/lib.rs", "crates/a/src/contests.rs", "xtask/src/main.rs"] {
