@@ -9,6 +9,7 @@ use api::{
         store_key,
     },
     object::{ObjectMeta, ObjectRef},
+    reader::Reader,
     resource::{Kind, Record, Spec},
 };
 use cluster::{Cluster, Write, clock, codec::encode};
@@ -135,24 +136,26 @@ async fn send(cluster: &Cluster, name: &Name, event: &Event, verb: &str) -> Resu
     let Some(Spec::Webhook(webhook)) = state.records.get(Kind::Webhook, name).map(|record| &record.spec) else {
         return Err("the webhook was deleted".to_owned().into());
     };
-    let body = body(state.cluster.as_ref().map(|cluster| &cluster.name), event, verb);
+    let body = body(reader(name), state.cluster.as_ref().map(|cluster| &cluster.name), event, verb)
+        .map_err(|error| error.to_string())?;
     let receiver = wire::webhook::Receiver::open(&webhook.target, &webhook.secret, cluster.keys())?;
-    // The receiver knows objects by their names in the project.
-    let body = body.to_string().replace(&name.project().prefix(), "");
-    receiver.send(&format!("msg_{}_{}", event.at.0, event.sequence), body).await
+    receiver.send(&format!("msg_{}_{}", event.at.0, event.sequence), body.to_string()).await
+}
+
+/// Returns the reader of a webhook's events. Only an administrator can store a webhook (`admit::resource_rights`), so its
+/// receiver sees the events as an administrator does in the webhook's project.
+fn reader(webhook: &Name) -> Reader {
+    Reader { other_projects: true, ..Reader::of_project(webhook.project()) }
 }
 
 /// Returns the message that a receiver gets for an event.
-fn body(cluster: Option<&Name>, event: &Event, verb: &str) -> Value {
-    let Event { sequence, at, noun, name, message, reason, object, actor, .. } = event;
-    json!({
-        "type": format!("{}.{verb}", noun.as_str()),
-        "timestamp": at.to_string(),
-        "data": {
-            "cluster": cluster, "sequence": sequence, "noun": noun, "name": name, "message": message,
-            "reason": reason, "object": object, "actor": actor,
-        },
-    })
+fn body(reader: Reader, cluster: Option<&Name>, event: &Event, verb: &str) -> serde_json::Result<Value> {
+    let shown = reader.to_value(event)?;
+    let mut data = json!({"cluster": cluster});
+    for field in ["sequence", "noun", "name", "message", "reason", "object", "actor"] {
+        data[field] = shown[field].clone();
+    }
+    Ok(json!({"type": format!("{}.{verb}", event.noun.as_str()), "timestamp": event.at.to_string(), "data": data}))
 }
 
 #[cfg(test)]
@@ -165,12 +168,24 @@ mod tests {
         let cluster = cluster::sample::cluster().await;
         let event = cluster.events().after(0).await.remove(0);
         let uid = cluster.state().metadata_of(&ObjectRef::new(ObjectKind::Server, "s1")).unwrap().uid;
-        let body = body(Some(&"home".parse().unwrap()), &event, "changed");
+        let body = body(reader(&"ops".parse().unwrap()), Some(&"home".parse().unwrap()), &event, "changed").unwrap();
         assert_eq!(body["type"], "server.changed");
         let expected = json!({
             "cluster": "home", "sequence": 1, "noun": "server", "name": "s1", "message": "joined",
             "reason": "joined", "object": {"kind": "server", "name": "s1", "uid": uid}, "actor": "root",
         });
         assert_eq!(body["data"], expected);
+    }
+
+    #[test]
+    fn a_message_is_encoded_for_its_reader() {
+        let message = "0p000001--db failed\nits last line";
+        let stored = json!({"sequence": 5, "at": 0, "noun": "container", "name": "0p000001--web/1", "message": message});
+        let event: Event = api::json::from_value(stored).unwrap();
+        let own = Reader::of_project(api::project::ProjectId::of(&event.name));
+        let data = |reader: Reader| body(reader, None, &event, "changed").unwrap()["data"].clone();
+        assert_eq!(data(own)["name"], "web/1");
+        assert_eq!(data(own)["message"], "db failed\nits last line");
+        assert_eq!(data(Reader { logs: false, ..own })["message"], "db failed");
     }
 }

@@ -84,21 +84,26 @@ impl Attempt<'_> {
         self.state.cluster.as_ref().map_or("roost", |cluster| cluster.name.as_str())
     }
 
+    /// Returns the receiver's reader. Only a channel that asks for them gets log lines and the names of other projects.
+    fn reader(&self, alert: &Alert) -> Reader {
+        let (logs, other_projects) =
+            if let Spec::Channel(own) = &self.record.spec { (own.logs, own.all_projects) } else { (false, false) };
+        Reader { project: alert.project_id, other_projects, values: false, logs }
+    }
+
     /// Returns an alert as the receiver may see it. A channel for all projects sees the objects of another project than the
     /// alert's as `project/name`.
     fn view(&self, alert: &Alert) -> Alert {
-        let (logs, other_projects) =
-            if let Spec::Channel(own) = &self.record.spec { (own.logs, own.all_projects) } else { (false, false) };
-        let (reader, mut shown) = (Reader { other_projects, ..Reader::of_project(alert.project_id) }, alert.clone());
+        let (reader, mut shown) = (self.reader(alert), alert.clone());
         let Alert { object, summary, cause, consequences, last_lines, next_command, .. } = &mut shown;
         *next_command = reader.translate(next_command).into_owned();
         for text in [&mut object.name, summary, cause].into_iter().chain(consequences) {
             *text = reader.translate(text).into_owned();
-            for project in self.state.projects.all().filter(|project| other_projects && !project.id.is_default()) {
+            for project in self.state.projects.all().filter(|project| reader.other_projects && !project.id.is_default()) {
                 *text = text.replace(&project.id.prefix(), &format!("{}/", project.name));
             }
         }
-        last_lines.retain(|_| logs);
+        last_lines.retain(|_| reader.logs);
         shown
     }
 
@@ -116,7 +121,7 @@ impl Attempt<'_> {
         let resolved = notice.alert.resolved.filter(|_| notice.phase == Phase::Resolved);
         let at = if notice.phase == Phase::Firing { notice.alert.fired } else { resolved.unwrap_or(self.now) };
         let alert = Alert { resolved, ..self.view(notice.alert) };
-        let mut data = api::json::to_value(&alert).map_err(|error| error.to_string())?;
+        let mut data = self.reader(&alert).to_value(&alert).map_err(|error| error.to_string())?;
         // A program that was written for events reads these fields in every message.
         let message = format!("{}: {}", message_type(notice.phase), alert.summary);
         for (key, value) in [("cluster", self.cluster()), ("noun", "alert"), ("name", &alert.object.name), ("message", &message)]
