@@ -5,6 +5,7 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use kubeobject::{Failure, Reason};
 use serde_json::Value;
+use wire::server::Json;
 
 /// The size at which a part of a streamed body is sent, in bytes.
 pub const CHUNK_BYTES: usize = 64 * 1024;
@@ -14,19 +15,21 @@ const MAX_WARNINGS: usize = 50;
 const MAX_WARNING_CHARS: usize = 512;
 /// The maximum size of all warnings in bytes. Another manager that forwards the response accepts 16 KiB of headers.
 const MAX_WARNINGS_BYTES: usize = 8192;
+const NO_CACHE: &str = "no-cache, private";
 
 /// Returns a response whose body is JSON text.
 pub fn text(status: StatusCode, body: Body) -> Response {
-    (status, [(header::CONTENT_TYPE, "application/json"), (header::CACHE_CONTROL, "no-cache, private")], body).into_response()
+    (status, [(header::CONTENT_TYPE, "application/json"), (header::CACHE_CONTROL, NO_CACHE)], body).into_response()
 }
 
 pub fn json(status: StatusCode, value: &Value) -> Response {
     text(status, value.to_string().into())
 }
 
+/// Returns a `Status` object. Its message can contain stored names, so the layer that knows the caller encodes it.
 pub fn failure(failure: &Failure) -> Response {
     let status = StatusCode::from_u16(failure.reason.code()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-    text(status, wire::server::reader().to_vec(&failure.to_status()).unwrap_or_default().into())
+    (status, [(header::CACHE_CONTROL, NO_CACHE)], Json(failure.to_status())).into_response()
 }
 
 pub fn not_allowed() -> Failure {

@@ -21,6 +21,7 @@ struct Api {
 }
 
 /// Returns the Kubernetes API. A request for a resource must be authorised already, and have its [`Actor`] as an extension.
+/// The caller must pass each response to [`wire::server::encode_for`].
 pub fn router(services: &Services) -> Router {
     Router::new().fallback(handle).with_state(Api { services: Arc::new(services.clone()), cache: Cache::default() })
 }

@@ -28,10 +28,10 @@ const BANS: [Ban; 4] = [
         advice: "it shows every secret, so use the caller's Actor::reader",
     },
     Ban {
-        paths: &["server::with_reader", "server::for_reader", "Reader::of_project"],
+        paths: &["server::encode_for", "server::for_reader", "Reader::of_project"],
         within: HANDLERS,
         except: &["layers/reader.rs"],
-        advice: "the middleware chooses the reader, and wire::server::reader returns it",
+        advice: "the middleware encodes a response for its caller, so return it unencoded",
     },
     Ban {
         paths: &[

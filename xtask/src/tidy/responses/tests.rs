@@ -92,7 +92,7 @@ fn a_handler_cannot_bypass_the_reader() {
         ("fn f() { Json(serde_json::json!({\"a\": view})) }", "`serde_json::json`"),
         ("fn f() { Json(vec![api::json::to_value(view)]) }", "`json::to_value`"),
         ("fn f() { Reader::TRUSTED.to_vec(view) }", "`Reader::TRUSTED`"),
-        ("use wire::server::{Json, with_reader};", "`server::with_reader`"),
+        ("use wire::server::{Json, encode_for};", "`server::encode_for`"),
     ] {
         assert_eq!(subjects(&bypasses::check(&workspace(handler, ""))), [banned]);
     }

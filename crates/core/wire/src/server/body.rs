@@ -1,4 +1,7 @@
 //! Request and response bodies for handlers: size-limited JSON, errors with their HTTP status, and NDJSON streams.
+//!
+//! A handler returns its content unencoded. The code that knows the caller passes a reader to [`encode_for`], and there is no
+//! default. A router that returns any of these responses, even only errors, therefore needs [`for_reader`] or a layer of its own.
 
 use axum::{
     Extension, Router,
@@ -6,6 +9,7 @@ use axum::{
     middleware::{self, Next},
     response::{IntoResponse, Response},
 };
+use base::sync::IgnorePoison as _;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _};
 use http::{HeaderValue, StatusCode, header};
@@ -17,7 +21,10 @@ use model::{
     spec::limits::REQUEST_BODY,
 };
 use serde::{Serialize, de::DeserializeOwned};
-use std::time::Duration;
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 use tokio::sync::mpsc;
 
 /// The timeout for a request's JSON body, counted from the end of its headers.
@@ -26,33 +33,55 @@ pub const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_BATCH_LINES: usize = 256;
 /// The maximum number of rows in one chunk of a JSON array.
 const MAX_BATCH_ROWS: usize = 1000;
+const JSON: HeaderValue = HeaderValue::from_static("application/json");
 const NDJSON: HeaderValue = HeaderValue::from_static("application/x-ndjson");
 
-tokio::task_local! {
-    static READER: Reader;
+/// Turns the value or the stream that a handler returned into the body for one reader.
+type Encoder = Box<dyn FnOnce(Reader) -> serde_json::Result<axum::body::Body> + Send>;
+
+/// The extension that holds a response's content until [`encode_for`] takes it. An extension must be `Clone` and `Sync`.
+#[derive(Clone)]
+struct Unencoded(Arc<Mutex<Option<Encoder>>>);
+
+/// Returns a response that has no content until [`encode_for`] names its reader. If it is sent without that, its body fails.
+fn unencoded(content_type: HeaderValue, encoder: Encoder) -> Response {
+    // The length is unknown, so a router that the response passes through sets no `Content-Length`.
+    let failing = futures_util::stream::iter([Err::<Bytes, &str>("the response was not encoded for a reader")]);
+    let mut response = Response::new(axum::body::Body::from_stream(failing));
+    response.headers_mut().insert(header::CONTENT_TYPE, content_type);
+    response.extensions_mut().insert(Unencoded(Arc::new(Mutex::new(Some(encoder)))));
+    response
 }
 
-/// Runs a handler whose responses are for `reader`. A stream keeps that reader after the handler has returned.
-pub async fn with_reader(reader: Reader, handler: impl Future<Output = Response>) -> Response {
-    READER.scope(reader, handler).await
+/// Encodes the content of a response for `reader`. This is the only way to get a body from [`Json`], the errors and the streams
+/// of this module. Any other response, and one that is encoded already, is returned unchanged.
+pub fn encode_for(reader: Reader, mut response: Response) -> Response {
+    let Some(Unencoded(content)) = response.extensions_mut().remove::<Unencoded>() else { return response };
+    let Some(encoder) = content.lock().ignore_poison().take() else { return response };
+    match encoder(reader) {
+        Ok(body) => {
+            *response.body_mut() = body;
+            response.extensions_mut().insert(Cleared(()));
+            response
+        }
+        Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
+    }
 }
 
-/// Makes a router encode all its responses for one reader. Routes that are added afterwards are not affected.
+/// Makes a router encode all its responses for one reader. Routes and layers that are added afterwards are not affected.
 pub fn for_reader(reader: Reader, router: Router) -> Router {
-    router.layer(middleware::from_fn(move |request: Request, next: Next| with_reader(reader, next.run(request))))
+    router.layer(middleware::from_fn(
+        move |request: Request, next: Next| async move { encode_for(reader, next.run(request).await) },
+    ))
 }
 
-/// Returns the reader of the current request, or [`Reader::RESTRICTED`] if none has been established.
-pub fn reader() -> Reader {
-    READER.try_with(|reader| *reader).unwrap_or(Reader::RESTRICTED)
-}
-
-/// A JSON response, which is encoded for the request's [`reader`].
+/// A JSON response. It keeps its value until [`encode_for`] names the reader.
 pub struct Json<T>(pub T);
 
-impl<T: Serialize> IntoResponse for Json<T> {
+impl<T: Serialize + Send + 'static> IntoResponse for Json<T> {
     fn into_response(self) -> Response {
-        json_response(reader().to_vec(&self.0))
+        let Self(value) = self;
+        unencoded(JSON, Box::new(move |reader: Reader| reader.to_vec(&value).map(axum::body::Body::from)))
     }
 }
 
@@ -60,23 +89,12 @@ impl<T: Serialize> IntoResponse for Json<T> {
 #[derive(Clone, Copy)]
 pub struct Cleared(());
 
-fn cleared(response: impl IntoResponse) -> Response {
-    (Extension(Cleared(())), response).into_response()
-}
-
 /// A response whose body is sent as it is, because it is a user's own data or was filtered in another way.
 pub struct Opaque<T>(pub T);
 
 impl<T: IntoResponse> IntoResponse for Opaque<T> {
     fn into_response(self) -> Response {
-        cleared(self.0)
-    }
-}
-
-fn json_response(body: serde_json::Result<Vec<u8>>) -> Response {
-    match body {
-        Ok(body) => cleared(([(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))], body)),
-        Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
+        (Extension(Cleared(())), self.0).into_response()
     }
 }
 
@@ -179,34 +197,41 @@ pub fn receiver_stream<T>(receiver: mpsc::Receiver<T>) -> impl Stream<Item = T> 
 
 /// Returns a response with one JSON array. The rows of a long array are built and encoded only as fast as the client reads them.
 pub fn json_array<T: Serialize + Send + 'static>(rows: impl Iterator<Item = T> + Send + 'static) -> Response {
-    let (mut rows, reader) = (rows.fuse(), reader());
+    let mut rows = rows.fuse();
     let first: Vec<T> = rows.by_ref().take(MAX_BATCH_ROWS).collect();
     if first.len() < MAX_BATCH_ROWS {
         return Json(first).into_response();
     }
-    let chunks = futures_util::stream::iter(first.into_iter().chain(rows).enumerate()).chunks(MAX_BATCH_ROWS).then(
-        move |rows| async move {
-            tokio::task::yield_now().await;
-            rows.into_iter().try_fold(Vec::new(), |mut chunk, (index, row)| {
-                chunk.push(if index == 0 { b'[' } else { b',' });
-                chunk.extend(reader.to_vec(&row)?);
-                serde_json::Result::Ok(chunk)
-            })
-        },
-    );
-    let body = axum::body::Body::from_stream(chunks.chain(futures_util::stream::iter([Ok(b"]".to_vec())])));
-    cleared(([(header::CONTENT_TYPE, "application/json")], body))
+    unencoded(JSON, Box::new(move |reader: Reader| Ok(array_body(reader, first.into_iter().chain(rows)))))
+}
+
+/// Builds a streaming body with a JSON array of at least one row.
+fn array_body<T: Serialize + Send + 'static>(reader: Reader, rows: impl Iterator<Item = T> + Send + 'static) -> axum::body::Body {
+    let chunks = futures_util::stream::iter(rows.enumerate()).chunks(MAX_BATCH_ROWS).then(move |rows| async move {
+        tokio::task::yield_now().await;
+        rows.into_iter().try_fold(Vec::new(), |mut chunk, (index, row)| {
+            chunk.push(if index == 0 { b'[' } else { b',' });
+            chunk.extend(reader.to_vec(&row)?);
+            serde_json::Result::Ok(chunk)
+        })
+    });
+    axum::body::Body::from_stream(chunks.chain(futures_util::stream::iter([Ok(b"]".to_vec())])))
 }
 
 /// Returns a response that streams each value as one line of JSON.
 pub fn ndjson<T: Serialize + Send + 'static>(stream: impl Stream<Item = T> + Send + 'static) -> Response {
-    let reader = reader();
-    batched_response(stream.map(move |value| line(reader, &value)))
+    unencoded(NDJSON, Box::new(move |reader: Reader| Ok(batched_body(stream.map(move |value| line(reader, &value))))))
 }
 
 /// Like [`ndjson`], but an error ends the stream. The client's [`crate::client::Lines`] returns that error unchanged.
 pub fn ndjson_results<T: Serialize + Send + 'static>(stream: impl Stream<Item = Result<T>> + Send + 'static) -> Response {
-    let reader = reader();
+    unencoded(NDJSON, Box::new(move |reader: Reader| Ok(results_body(reader, stream))))
+}
+
+fn results_body<T: Serialize + Send + 'static>(
+    reader: Reader,
+    stream: impl Stream<Item = Result<T>> + Send + 'static,
+) -> axum::body::Body {
     let lines = stream.scan(false, move |failed, value| {
         let line = match value {
             _ if *failed => None,
@@ -218,16 +243,16 @@ pub fn ndjson_results<T: Serialize + Send + 'static>(stream: impl Stream<Item = 
         };
         std::future::ready(line)
     });
-    batched_response(lines)
+    batched_body(lines)
 }
 
-/// Builds a streaming response that sends all lines that are ready in one chunk. Otherwise each line would cost a system call and
-/// a chunk on every server that relays it.
-fn batched_response(lines: impl Stream<Item = Result<Bytes, serde_json::Error>> + Send + 'static) -> Response {
+/// Builds a streaming body that sends all lines that are ready in one chunk. Otherwise each line would cost a system call and a
+/// chunk on every server that relays it.
+fn batched_body(lines: impl Stream<Item = Result<Bytes, serde_json::Error>> + Send + 'static) -> axum::body::Body {
     let together = lines
         .ready_chunks(MAX_BATCH_LINES)
         .map(|lines| lines.into_iter().collect::<Result<Vec<Bytes>, _>>().map(|lines| lines.concat()));
-    cleared(([(header::CONTENT_TYPE, NDJSON)], axum::body::Body::from_stream(together)))
+    axum::body::Body::from_stream(together)
 }
 
 fn line<T: Serialize>(reader: Reader, value: &T) -> Result<Bytes, serde_json::Error> {
@@ -242,27 +267,62 @@ mod tests {
     use model::image::ImageConfig;
     use tower::ServiceExt as _;
 
+    const STORED_NAME: &str = "0p3fa91c--web";
+
+    fn stored() -> (&'static str, ImageConfig) {
+        (STORED_NAME, ImageConfig { env: vec!["KEY=hunter2".to_owned()], ..ImageConfig::default() })
+    }
+
+    /// Returns a response of each form that can hold a view.
+    fn views() -> [Response; 4] {
+        [
+            Json(stored()).into_response(),
+            json_array((0..MAX_BATCH_ROWS).map(|_| stored())),
+            ndjson(futures_util::stream::iter([stored()])),
+            ndjson_results(futures_util::stream::iter([Ok(stored())])),
+        ]
+    }
+
+    async fn text(response: Response) -> String {
+        String::from_utf8(response.into_body().collect().await.unwrap().to_bytes().to_vec()).unwrap()
+    }
+
     #[tokio::test]
-    async fn only_a_router_that_names_its_reader_sends_the_stored_form() {
-        let stored = || ("0p3fa91c--web", ImageConfig { env: vec!["KEY=hunter2".to_owned()], ..ImageConfig::default() });
-        let plain: Router = Router::new()
-            .route("/value", axum::routing::get(move || async move { Json(stored()) }))
-            .fallback(move || async move { ndjson(futures_util::stream::iter([stored()])) });
-        for (router, is_shown) in [(plain.clone(), false), (for_reader(Reader::TRUSTED, plain), true)] {
-            for path in ["/value", "/lines"] {
-                let request = http::Request::get(path).body(axum::body::Body::empty()).unwrap();
-                let body = router.clone().oneshot(request).await.unwrap().into_body().collect().await.unwrap().to_bytes();
-                let text = String::from_utf8_lossy(&body);
+    async fn a_response_without_a_reader_has_no_content() {
+        for response in views().into_iter().chain([ApiError(Error::not_found(STORED_NAME)).into_response()]) {
+            assert!(response.extensions().get::<Cleared>().is_none());
+            assert!(response.into_body().frame().await.unwrap().is_err());
+        }
+    }
+
+    #[tokio::test]
+    async fn the_first_reader_that_is_named_decides_what_is_shown() {
+        for (first, second) in [(Reader::TRUSTED, Reader::RESTRICTED), (Reader::RESTRICTED, Reader::TRUSTED)] {
+            for response in views() {
+                let text = text(encode_for(second, encode_for(first, response))).await;
                 assert!(text.contains("KEY="), "{text}");
-                assert_eq!([text.contains("hunter2"), text.contains("0p3fa91c")], [is_shown; 2], "{text}");
+                assert_eq!([text.contains("hunter2"), text.contains(STORED_NAME)], [first == Reader::TRUSTED; 2], "{text}");
             }
         }
     }
 
     #[tokio::test]
+    async fn an_error_keeps_its_status_and_gets_no_wrong_length_from_an_inner_router() {
+        let inner: Router = Router::new().fallback(|| async { ApiError(Error::not_found(STORED_NAME)) });
+        let router = for_reader(Reader::RESTRICTED, Router::new().fallback_service(inner));
+        let response = router.oneshot(Request::new(axum::body::Body::empty())).await.unwrap();
+        assert_eq!(response.status(), StatusCode::NOT_FOUND);
+        let length =
+            response.headers().get(header::CONTENT_LENGTH).map(|value| value.to_str().unwrap().parse::<usize>().unwrap());
+        let text = text(response).await;
+        assert!(length.is_none_or(|length| length == text.len()), "{length:?}");
+        assert_eq!(serde_json::from_str::<Error>(&text).unwrap().message, model::Name::MASKED);
+    }
+
+    #[tokio::test]
     async fn an_array_of_any_length_is_valid_json() {
         for length in [0, 1, 999, 1000, 1001, 60_000] {
-            let bytes = json_array(0..length).into_body().collect().await.unwrap().to_bytes();
+            let bytes = encode_for(Reader::TRUSTED, json_array(0..length)).into_body().collect().await.unwrap().to_bytes();
             assert_eq!(serde_json::from_slice::<Vec<u32>>(&bytes).unwrap(), Vec::from_iter(0..length));
         }
     }
@@ -270,7 +330,8 @@ mod tests {
     #[tokio::test]
     async fn rows_that_the_client_has_not_read_are_not_built() {
         let rows = (0..100_000).inspect(|row| assert!(*row <= MAX_BATCH_ROWS));
-        let first = json_array(rows).into_body().frame().await.unwrap().unwrap().into_data().unwrap();
+        let first =
+            encode_for(Reader::TRUSTED, json_array(rows)).into_body().frame().await.unwrap().unwrap().into_data().unwrap();
         assert!(first.starts_with(b"[0,1,"));
     }
 }

@@ -16,8 +16,8 @@ pub use crate::{connection::io::Upgraded, transport::Listener};
 pub(crate) use anonymous::connect_in_process;
 pub use anonymous::serve_browsers;
 pub use body::{
-    ApiError, Body, Cleared, Json, Opaque, RegistryError, for_reader, json_array, ndjson, ndjson_results, reader,
-    receiver_stream, with_reader,
+    ApiError, Body, Cleared, Json, Opaque, RegistryError, encode_for, for_reader, json_array, ndjson, ndjson_results,
+    receiver_stream,
 };
 pub use breaker::Breaker;
 pub use certificate::Certificate;

@@ -9,7 +9,7 @@ use axum::{
 use base::supervise::Scope;
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
-use model::{Error, Name, Result};
+use model::{Error, Name, Result, reader::Reader};
 use serde_json::{Value, json};
 use std::{net::SocketAddr, path::Path, time::Duration};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -91,6 +91,10 @@ pub async fn serve_unix(path: &Path) -> Scope {
 
 /// Returns the test routes, which echo requests or produce streams, errors and delays.
 pub fn router(scope: Scope) -> Router {
+    server::for_reader(Reader::TRUSTED, routes(scope))
+}
+
+fn routes(scope: Scope) -> Router {
     Router::new()
         .route("/who", get(async |principal: Principal| Json(principal.to_string())))
         .route(

@@ -5,7 +5,7 @@ use axum::{Router, extract::Request};
 use base::supervise::Scope;
 use futures_util::StreamExt as _;
 use http::Method;
-use model::{Error, Kind, stream::PROTOCOL};
+use model::{Error, Kind, reader::Reader, stream::PROTOCOL};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::{
@@ -15,7 +15,11 @@ use std::{
     time::Duration,
 };
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _, ReadBuf};
-use wire::{client::Client, identity::Subject, server::ApiError};
+use wire::{
+    client::Client,
+    identity::Subject,
+    server::{ApiError, for_reader},
+};
 
 #[derive(Deserialize)]
 struct Line {
@@ -108,7 +112,7 @@ async fn start_proxy(behind: &Cluster, agent: Client) -> Cluster {
         async move { agent.forward(request).await.map_err(ApiError) }
     };
     let identity = behind.authority.issue(&Subject::Server(name("front")), Duration::from_secs(3600), &[]).unwrap();
-    Cluster::serving(behind.authority.clone(), identity, Router::new().fallback(pass)).await
+    Cluster::serving(behind.authority.clone(), identity, for_reader(Reader::TRUSTED, Router::new().fallback(pass))).await
 }
 
 #[tokio::test]

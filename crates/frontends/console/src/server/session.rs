@@ -8,6 +8,7 @@ use api::{
         console::{CODES_PATH, ConsoleCode, ConsoleLoginMethods, ConsoleToken, LOGIN_PATH, SESSION_LIFETIME, SESSION_PATH},
         sso::{DeviceLogin, DeviceLoginState, POLL_PATH, START_PATH},
     },
+    reader::Reader,
 };
 use axum::{
     http::{HeaderMap, HeaderName, StatusCode, header},
@@ -15,7 +16,7 @@ use axum::{
 };
 use serde_json::{Value, json};
 use web::render;
-use wire::server::Json;
+use wire::server::{Json, encode_for};
 
 #[derive(Clone, Copy)]
 pub struct Cookie {
@@ -62,7 +63,8 @@ pub async fn page(connection: &Connection, status: StatusCode) -> Response {
 pub async fn start_sso(connection: &Connection) -> Result<Response> {
     let login: DeviceLogin = connection.send("POST", START_PATH, &Value::Null).await?.json()?;
     let interval = login.interval.0.div_ceil(1000);
-    Ok(Json(json!({"url": login.url, "code": login.code, "id": login.ticket, "interval": interval})).into_response())
+    let started = json!({"url": login.url, "code": login.code, "id": login.ticket, "interval": interval});
+    Ok(encode_for(Reader::RESTRICTED, Json(started).into_response()))
 }
 
 /// Signs in with a code. A token is first exchanged for a code, and single sign-on for a token.

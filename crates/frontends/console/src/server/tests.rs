@@ -1,12 +1,18 @@
 //! Tests the router against an API that knows one viewer and nothing else.
 
 use super::*;
-use api::cluster::console::{LOGIN_PATH, SESSION_PATH};
+use api::{
+    cluster::console::{LOGIN_PATH, SESSION_PATH},
+    reader::Reader,
+};
 use axum::{Extension, Json, body::Body, http::HeaderMap, routing};
 use futures_util::StreamExt as _;
 use serde_json::json;
 use tower::ServiceExt as _;
-use wire::{identity::Principal, server::ApiError};
+use wire::{
+    identity::Principal,
+    server::{ApiError, for_reader},
+};
 
 const OWN: (&str, &str) = ("sec-fetch-site", "same-origin");
 const VIEWER: (&str, &str) = ("cookie", "other=1; roost=valid");
@@ -22,7 +28,7 @@ async fn describe(Extension(who): Extension<Principal>, headers: HeaderMap) -> R
 async fn send(line: &str, headers: &[(&'static str, &str)]) -> Response {
     let login = routing::post(|| async { Json(json!({"token": "valid"})) });
     let api = Router::new().route(SESSION_PATH, routing::get(describe)).route(LOGIN_PATH, login);
-    let api = api.fallback(|| async { ApiError(Error::not_found("nothing")) });
+    let api = for_reader(Reader::RESTRICTED, api.fallback(|| async { ApiError(Error::not_found("nothing")) }));
     let (method, path) = line.split_once(' ').unwrap();
     let request = Request::builder().method(method).uri(path).header("host", "roost.localhost:7446").extension(Principal::Root);
     let mut request = request.body(Body::from("code=1&intent=run")).unwrap();

@@ -1,6 +1,6 @@
 //! Connects the Kubernetes API to the authorisation, the audit log and the rate limits of Roost's own API.
 
-use super::ApiState;
+use super::{ApiState, layers::reader::restricted};
 use admit::access::{
     Actor,
     kubernetes::{self as rules, NO_NAMESPACE, SYSTEM_NAMESPACE},
@@ -171,5 +171,5 @@ pub fn dispatched(answer: Result<Response>) -> Response {
 
 fn status_response(failure: &Failure) -> Response {
     let status = StatusCode::from_u16(failure.reason.code()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-    (status, Json(failure.to_status())).into_response()
+    restricted((status, Json(failure.to_status())).into_response())
 }

@@ -228,7 +228,7 @@ fn stream_changes<T: Row>(
     interval: Duration,
     list_rows: impl Fn(&ScopedState) -> Vec<T> + Send + 'static,
 ) -> Response {
-    let reader = wire::server::reader();
+    let reader = cluster.reader();
     let state = (cluster.updates(), None::<BTreeMap<String, T>>, list_rows);
     wire::server::ndjson(stream::unfold(state, move |(mut updates, mut last, look)| async move {
         let mut shortest = interval;

@@ -1,5 +1,5 @@
-//! The HTTP API, with one file per subject. A handler decodes the request, calls the service layer and encodes the result. It holds
-//! no rules.
+//! The HTTP API, with one file per subject. A handler decodes the request, calls the service layer and returns the result, which
+//! `layers::reader` encodes for the caller. It holds no rules.
 
 mod access;
 mod agent;
@@ -99,6 +99,7 @@ fn router(api: ApiState) -> Router {
         .layer(middleware::from_fn_with_state(Arc::clone(&recorder), recording::proceed))
         .layer(middleware::from_fn_with_state(api.clone(), auth::authorise))
         .layer(middleware::from_fn_with_state(recorder, recording::record))
+        .layer(middleware::from_fn(layers::reader::restrict))
         .layer(middleware::from_fn(kubernetes::refusals_to_status))
         .layer(middleware::from_fn_with_state(Arc::clone(&api.meters), measure))
         .with_state(api)
@@ -125,7 +126,7 @@ async fn wait_for_propagation(State(agents): State<Agents>) -> Json<PropagationS
 
 /// Converts the result of a call to an external service into a response. A failure becomes a 502, so that clients do not mistake
 /// it for a fault of the manager.
-fn upstream_response<T: serde::Serialize>(answer: api::Result<T>) -> Result<Response, ApiError> {
+fn upstream_response<T: serde::Serialize + Send + 'static>(answer: api::Result<T>) -> Result<Response, ApiError> {
     match answer {
         Err(error) if error.kind == api::Kind::Failed => Ok((StatusCode::BAD_GATEWAY, Json(error)).into_response()),
         other => Ok(Json(other?).into_response()),

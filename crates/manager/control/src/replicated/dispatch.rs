@@ -7,6 +7,7 @@ use api::{
     cluster::managers::{Leadership, ManagerAddress, STALE_HEADER},
     collections::CollectMap as _,
     path,
+    reader::Reader,
 };
 use axum::{
     Router,
@@ -33,7 +34,7 @@ use tower::ServiceExt as _;
 use wire::{
     client::Client,
     identity::{LiveIdentity, ManagerMark, Principal},
-    server::{ApiError, Breaker, Json},
+    server::{ApiError, Breaker, Json, for_reader},
 };
 
 /// The longest time that a request waits for a leader while the store has a quorum.
@@ -134,7 +135,8 @@ impl Dispatcher {
             let answer = own.dispatch(request).await;
             if is_adapted { Ok(kubernetes::dispatched(answer)) } else { answer.map_err(ApiError) }
         };
-        Router::new().fallback(handle).with_state(self.clone())
+        // The API encodes its own responses. Those of the dispatcher go to callers whose rights it does not know.
+        for_reader(Reader::RESTRICTED, Router::new().fallback(handle).with_state(self.clone()))
     }
 
     async fn dispatch(&self, request: Request) -> Result<Response> {

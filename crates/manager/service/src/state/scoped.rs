@@ -44,6 +44,11 @@ impl ScopedCluster {
         ScopedState { state: self.cluster.state(), actor: Arc::clone(&self.actor) }
     }
 
+    /// Returns what responses may show to the caller.
+    pub fn reader(&self) -> api::reader::Reader {
+        self.actor.reader()
+    }
+
     /// Subscribes to changes.
     pub fn updates(&self) -> ScopedUpdates {
         ScopedUpdates { updates: Updates::new(&self.cluster), actor: Arc::clone(&self.actor) }

@@ -6,13 +6,17 @@ use driver::runtime::{LISTENERS_DIR, PodRun};
 use model::{
     Error, Result,
     docker::{self, DOCKER_SOCKETS, SocketAccess},
+    reader::Reader,
 };
 use std::{
     fs,
     os::unix::{fs::FileTypeExt as _, net::UnixListener},
     path::{Path, PathBuf},
 };
-use wire::{client::Client, server::ApiError};
+use wire::{
+    client::Client,
+    server::{ApiError, for_reader},
+};
 
 /// Serves root's socket. Its requests go through the API's socket beside it, and so have exactly the same rights.
 pub async fn serve_root(run_dir: PathBuf, scope: Scope) {
@@ -21,7 +25,8 @@ pub async fn serve_root(run_dir: PathBuf, scope: Scope) {
     let path = run_dir.join(docker::SOCKET_NAME);
     // An earlier release has created a directory if a container mounted this path.
     fs::remove_dir(&path).ok();
-    if let Err(error) = wire::server::serve_unix(Router::new().fallback(forward), &path, scope).await {
+    let router = for_reader(Reader::RESTRICTED, Router::new().fallback(forward));
+    if let Err(error) = wire::server::serve_unix(router, &path, scope).await {
         tracing::warn!(%error, "the socket of the Docker API is not served");
     }
 }

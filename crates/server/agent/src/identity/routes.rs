@@ -15,13 +15,14 @@ use model::{
     Error, InstanceId, Kind, Result,
     docker::SocketAccess,
     identity::{self, IdentityKeys, IdentityRequest, IdentityToken, SiteVerdict, SiteVisit},
+    reader::Reader,
 };
 use serde::Deserialize;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::{sync::Mutex, time::Instant};
 use wire::{
     client::Client,
-    server::{ApiError, Json},
+    server::{ApiError, Json, for_reader},
 };
 
 /// How long the manager may take to sign a token or to check a visitor.
@@ -42,18 +43,23 @@ struct PodIdentity {
 pub fn for_pods(manager: Arc<ManagerLocation>) -> impl Fn(InstanceId, Option<SocketAccess>) -> Router + Send + Sync + 'static {
     move |instance, docker| {
         let pod = Arc::new(PodIdentity { instance, manager: Arc::clone(&manager), tokens: Mutex::default() });
-        if let Some(access) = docker {
-            return Router::new().fallback(move |request: Request| async move {
-                pod.forward(access.audience(), super::docker::for_manager(request)?).await
-            });
-        }
-        Router::new()
-            .route(identity::TOKEN_PATH, get(token))
-            .route(identity::KEYS_PATH, get(keys))
-            .route(identity::SIGN_IN_PATH, get(sign_in))
-            .fallback(forward)
-            .with_state(pod)
+        // A pod has no rights of its own here. The manager encodes the responses that are forwarded.
+        for_reader(Reader::RESTRICTED, routes(pod, docker))
     }
+}
+
+fn routes(pod: Arc<PodIdentity>, docker: Option<SocketAccess>) -> Router {
+    if let Some(access) = docker {
+        return Router::new().fallback(move |request: Request| async move {
+            pod.forward(access.audience(), super::docker::for_manager(request)?).await
+        });
+    }
+    Router::new()
+        .route(identity::TOKEN_PATH, get(token))
+        .route(identity::KEYS_PATH, get(keys))
+        .route(identity::SIGN_IN_PATH, get(sign_in))
+        .fallback(forward)
+        .with_state(pod)
 }
 
 impl PodIdentity {

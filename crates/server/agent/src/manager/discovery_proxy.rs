@@ -26,6 +26,7 @@ use model::{
     path::{DISCOVERY, DISCOVERY_DIR, DISCOVERY_SOCKET, PROJECT_DISCOVERY, discovery_dir},
     problem::ProblemCode,
     project::ProjectId,
+    reader::Reader,
     report::Report,
     spec::limits::REQUEST_BODY,
 };
@@ -37,7 +38,7 @@ use std::{
     sync::Arc,
 };
 use tokio::{sync::Mutex, time::Instant};
-use wire::server::{ApiError, PodSocket};
+use wire::server::{ApiError, PodSocket, for_reader};
 
 /// Serves the default project's socket until the scope stops.
 pub async fn serve(manager: Arc<ManagerLocation>, path: PathBuf, scope: Scope) -> Result<(), String> {
@@ -144,7 +145,7 @@ struct Upstream {
 
 fn router(manager: Arc<ManagerLocation>, path: String) -> Router {
     let routes = Router::new().route(DISCOVERY, get(follow).post(submit)).layer(DefaultBodyLimit::max(REQUEST_BODY));
-    routes.with_state(Arc::new(Upstream { manager, path }))
+    for_reader(Reader::RESTRICTED, routes.with_state(Arc::new(Upstream { manager, path })))
 }
 
 /// Relays the stream of changes. The endpoint's headers are dropped, because the manager would trust them as this server's.

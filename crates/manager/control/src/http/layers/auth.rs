@@ -1,5 +1,6 @@
 //! The middleware in front of every route: authenticates the caller and rejects requests that the caller may not make.
 
+use super::reader::restricted;
 use crate::http::ApiState;
 use admit::access::{self, Actor, Caller, Verb};
 use api::{
@@ -210,7 +211,7 @@ pub async fn confine_pods(request: Request, next: Next) -> Response {
         return next.run(request).await;
     }
     let failure = kubeobject::Failure::new(kubeobject::Reason::NotFound, "this address serves only the Kubernetes API");
-    (StatusCode::NOT_FOUND, Json(failure.to_status())).into_response()
+    restricted((StatusCode::NOT_FOUND, Json(failure.to_status())).into_response())
 }
 
 fn admit_bearer(api: &ApiState, bearer: Bearer, request: &mut Request) -> Result<()> {

@@ -3,6 +3,7 @@
 //! Git can send neither a bearer token nor a project's header, so its requests are rewritten to the API's own route before they are
 //! authorised. A webhook has no token, and is authenticated by its secret.
 
+use super::reader::restricted;
 use api::{
     Error,
     stack::git::{URL_PREFIX, WEBHOOK},
@@ -60,7 +61,7 @@ async fn serve(State(applications): State<std::sync::Arc<Autopilot>>, mut reques
         let received = tokio::time::timeout(WEBHOOK_TIMEOUT, receive_webhook(&applications, &target, request)).await;
         return received
             .unwrap_or_else(late)
-            .map_or_else(|error| ApiError(error).into_response(), |()| StatusCode::ACCEPTED.into_response());
+            .map_or_else(|error| restricted(ApiError(error).into_response()), |()| StatusCode::ACCEPTED.into_response());
     }
     let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
     let Ok(rewritten) = format!("{}/{}/push{query}", api::stack::PATH, target.application).parse() else {

@@ -1,4 +1,4 @@
-//! Has the responses to a request encoded for its caller.
+//! Encodes the response to a request for its caller. No other code of the API names a reader for a response.
 
 use admit::Actor;
 use api::{Error, reader::Reader};
@@ -9,21 +9,31 @@ use axum::{
     middleware::Next,
     response::{IntoResponse as _, Response},
 };
-use wire::server::{ApiError, Cleared, Json, Opaque};
+use wire::server::{ApiError, Cleared, Json, Opaque, encode_for};
 
 /// The maximum number of bytes read from the body of an agent's error.
 const ERROR_MAX_BYTES: usize = 1 << 20;
 
-/// The middleware. It runs after authorisation. A request without an actor, such as one to join or sign in, gets the
-/// restricted reader.
+/// The middleware inside authorisation, which encodes the responses of the handlers. A request without an actor, such as one to
+/// join or sign in, gets the restricted reader.
 pub async fn select(request: Request, next: Next) -> Response {
     let reader = request.extensions().get::<Actor>().map_or(Reader::RESTRICTED, Actor::reader);
-    let response = wire::server::with_reader(reader, next.run(request)).await;
+    let response = encode_for(reader, next.run(request).await);
     if is_cleared(&response) {
         response
     } else {
-        ApiError(Error::failed("the response was not encoded for its reader")).into_response()
+        restricted(ApiError(Error::failed("the response was not encoded for its reader")).into_response())
     }
+}
+
+/// The middleware around code that answers callers without an actor: the layers that refuse requests, and the registry.
+pub async fn restrict(request: Request, next: Next) -> Response {
+    restricted(next.run(request).await)
+}
+
+/// Encodes a response for a caller whose rights are not known.
+pub fn restricted(response: Response) -> Response {
+    encode_for(Reader::RESTRICTED, response)
 }
 
 /// Whether a response cannot contain a stored name by accident.
@@ -51,9 +61,10 @@ mod tests {
     use axum::{Router, body::Body, http::StatusCode, middleware::from_fn, routing::get};
     use tower::ServiceExt as _;
 
+    const STORED: &str = "0p3fa91c--web";
+
     #[tokio::test]
     async fn a_body_that_bypasses_the_encoder_is_not_sent() {
-        const STORED: &str = "0p3fa91c--web";
         let router = Router::new()
             .route("/text", get(async || STORED))
             .route("/foreign", get(async || axum::Json(STORED)))
@@ -68,10 +79,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_request_without_an_actor_has_the_restricted_reader() {
-        let router =
-            Router::new().route("/", get(async || Json(wire::server::reader() == Reader::RESTRICTED))).layer(from_fn(select));
-        let response = router.oneshot(Request::get("/").body(Body::empty()).unwrap()).await.unwrap();
-        assert_eq!(axum::body::to_bytes(response.into_body(), 16).await.unwrap(), "true");
+    async fn a_response_is_encoded_for_the_actor_and_otherwise_restricted() {
+        let router = Router::new().route("/", get(async || Json(STORED))).layer(from_fn(select)).layer(from_fn(restrict));
+        let anonymous = || Request::get("/");
+        for (request, shown) in [(anonymous(), api::Name::MASKED), (anonymous().extension(Actor::ROOT), STORED)] {
+            let response = router.clone().oneshot(request.body(Body::empty()).unwrap()).await.unwrap();
+            let body = axum::body::to_bytes(response.into_body(), 64).await.unwrap();
+            assert_eq!(serde_json::from_slice::<String>(&body).unwrap(), shown);
+        }
     }
 }

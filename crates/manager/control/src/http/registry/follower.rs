@@ -4,6 +4,7 @@
 //! encrypted, and the leader's certificate covers the addresses of all managers.
 
 use super::{VERSION, ports};
+use crate::http::layers::reader::restricted;
 use api::{Error, Result, path::REGISTRY_PORT};
 use axum::{
     Router,
@@ -85,7 +86,9 @@ async fn relay_request(State(upstream): State<Upstream>, request: Request) -> Re
     let identity = upstream.identity.clone();
     match upstream.with_leader(move |address| send_request(request, address, identity)).await {
         Ok(response) => response,
-        Err(error) => (StatusCode::SERVICE_UNAVAILABLE, [VERSION], RegistryError(registry_error(error))).into_response(),
+        Err(error) => {
+            restricted((StatusCode::SERVICE_UNAVAILABLE, [VERSION], RegistryError(registry_error(error))).into_response())
+        }
     }
 }
 
@@ -178,5 +181,6 @@ mod tests {
         let known = watch::Sender::new(None);
         let response = relay_request(State(upstream(known.subscribe(), 0)), Request::new(Body::empty())).await;
         assert_eq!(response.status(), StatusCode::SERVICE_UNAVAILABLE);
+        assert!(to_bytes(response.into_body(), 1024).await.unwrap().starts_with(b"{\"errors\":"));
     }
 }

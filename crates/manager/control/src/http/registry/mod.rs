@@ -14,7 +14,7 @@ mod uploads;
 
 pub use follower::relay;
 
-use super::{ApiState, JsonResult, query::DryRun, recording, upstream_response};
+use super::{ApiState, JsonResult, layers::reader::restrict, query::DryRun, recording, upstream_response};
 use admit::Actor;
 use api::{
     image::registry::{
@@ -59,7 +59,8 @@ pub fn routes() -> Router<ApiState> {
 /// without the registry.
 pub async fn serve(registry: &Registry, cluster: &cluster::Cluster, scope: &Scope, certificate: Certificate) {
     let audit = axum::middleware::from_fn_with_state(recording::Recorder::new(cluster), recording::record_registry);
-    let router = Router::new().fallback(handle).layer(audit).with_state(registry.clone());
+    let router =
+        Router::new().fallback(handle).layer(audit).layer(axum::middleware::from_fn(restrict)).with_state(registry.clone());
     scope.component("copies of manifests", copies::run(registry.clone()));
     ports::serve_loopback(router.clone(), scope).await;
     let registry = registry.clone();

@@ -56,7 +56,8 @@ async fn forward_if_running(
     };
     authorise_command(&actor, &command)?;
     parts.headers.remove(CONTENT_LENGTH);
-    send(&instances, destination, Request::from_parts(parts, Json(UserText(command)).into_response().into_body())).await
+    let body = actor.reader().to_vec(&UserText(command)).map_err(|error| Error::failed(error.to_string()))?;
+    send(&instances, destination, Request::from_parts(parts, axum::body::Body::from(body))).await
 }
 
 async fn forward(

@@ -1,6 +1,6 @@
 //! Tests the authorisation of every operation for every role, and the rules for users and their tokens.
 
-use crate::http::{ApiState, auth, openapi::operations, router};
+use crate::http::{ApiState, auth, layers::reader::restrict, openapi::operations, router};
 use admit::{Actor, access};
 use api::{
     Timestamp,
@@ -80,6 +80,7 @@ async fn every_route_has_a_row_and_every_role_gets_what_the_table_says() {
         let ((api, root), is_global) = (two_projects().await, ["auditor", "admin"].contains(&role));
         // No handler runs, so a permitted request gets 200 and changes nothing.
         let guard = Router::new().fallback(|| async {}).layer(middleware::from_fn_with_state(api, auth::authorise));
+        let guard = guard.layer(middleware::from_fn(restrict));
         let client = Client { router: guard, ..root.at(if is_global { "default" } else { "shop" }).user(role).await };
         for operation in operations().filter(|one| !access::is_open_path(one.path) && one.path != api::path::JOIN) {
             let (method, path) = (operation.method.to_uppercase(), operation.path.replace(['{', '}'], ""));
