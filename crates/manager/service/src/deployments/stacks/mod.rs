@@ -21,6 +21,7 @@ mod origin;
 mod power;
 mod prepare;
 mod procedure;
+mod progress;
 mod removal;
 mod requests;
 mod requirements;

@@ -6,15 +6,16 @@
 use super::{
     Stacks,
     change::{Change, Effects, Owner, Purpose},
-    compose::up::{self, RestartRules},
+    compose::up,
     diff, health,
     history::{self, Content, stack_ref},
     item, power,
-    removal::{Leftovers, Teardown},
+    progress::{Data, Progress, Revisions},
+    removal::Leftovers,
 };
 use crate::{images::follow_fetch, kubernetes::manifests::declared};
 use api::{
-    Error, Kind, Name, Result, Span,
+    Error, Kind, Name, Result,
     cluster::event::EventReason,
     image::registry::external::registry_of_image,
     operation::{OperationKind, OperationProgress, OperationResult},
@@ -42,63 +43,6 @@ pub enum Step {
     CleanUp,
     /// Deletes the stack.
     Delete,
-}
-
-/// The data of the operation. The request is its secret.
-#[derive(Serialize, Deserialize)]
-pub struct Data {
-    pub(super) stack: Name,
-    /// The revision that an undo restores.
-    pub(super) restores: Option<u32>,
-    pub(super) confirm_within: Option<Span>,
-    pub(super) remove_data: bool,
-    /// The images that have not been fetched yet.
-    pub(super) fetching: Vec<String>,
-    #[serde(default)]
-    pub(super) restart_after: RestartRules,
-    #[serde(default)]
-    pub(super) teardown: Teardown,
-    pub(super) progress: Progress,
-}
-
-impl Data {
-    pub(super) fn new(stack: &Name) -> Self {
-        Self {
-            stack: stack.clone(),
-            restores: None,
-            confirm_within: None,
-            remove_data: false,
-            fetching: Vec::new(),
-            restart_after: RestartRules::new(),
-            teardown: Teardown::default(),
-            progress: Progress::default(),
-        }
-    }
-}
-
-/// The revision that the operation has stored, and the one before it.
-#[derive(Clone, Copy, Serialize, Deserialize)]
-struct Revisions {
-    number: u32,
-    previous: u32,
-}
-
-/// What the operation has committed.
-#[derive(Default, Serialize, Deserialize)]
-pub(super) struct Progress {
-    revisions: Option<Revisions>,
-    applied: Option<Effects>,
-    rolled_back: Option<Effects>,
-    /// Why a first start has not succeeded. The operation fails with this error, but the revision stays.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    late: Option<Error>,
-    /// The dependants that have yet to be restarted, once the change has succeeded.
-    #[serde(default)]
-    due: Vec<Name>,
-    #[serde(default)]
-    restarted: Vec<Name>,
-    summary: Option<String>,
-    warnings: Vec<String>,
 }
 
 impl Procedure for Stacks {

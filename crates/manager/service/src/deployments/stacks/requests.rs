@@ -8,7 +8,8 @@ use super::{
     history::{self, Content, stack_ref},
     item, operation_of,
     prepare::images_to_fetch,
-    procedure::{Data, Step},
+    procedure::Step,
+    progress::Data,
     requirements::external_volumes,
 };
 use admit::{Actor, Verb};

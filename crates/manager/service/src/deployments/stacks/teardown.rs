@@ -10,7 +10,8 @@ use super::{
     generated,
     history::stack_ref,
     names, power,
-    procedure::{Data, Step},
+    procedure::Step,
+    progress::Data,
     removal::Teardown,
     requests::{check_idle, plan_of},
 };
