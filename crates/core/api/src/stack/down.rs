@@ -24,7 +24,8 @@ pub struct StackDownRequest {
     /// Also deletes the volumes that only the removed services use, and the managed databases once no service is left.
     #[serde(default)]
     pub remove_volumes: bool,
-    /// Also removes the services that `files` lacks. Their volumes stay.
+    /// Also removes the services that `files` lacks, whose volumes stay, and the containers of runs. A request that names services
+    /// removes only the runs that have ended.
     #[serde(default)]
     pub remove_orphans: bool,
     /// The time between the stop signal and the kill, up to a day. Default: each template's.
@@ -68,10 +69,12 @@ pub struct StackDownPlan {
     pub change: Option<StackPlan>,
     /// The jobs that are stopped with the requested grace period. A dry run lists none.
     pub stopped: Vec<Name>,
-    /// The volumes that are deleted although they are not objects of the stack. Only a dry run lists the anonymous volumes that
-    /// go together with their jobs.
+    /// The containers of runs that are removed.
+    pub runs: Vec<Name>,
+    /// The volumes to delete that are not objects of the stack. Only a dry run lists the anonymous volumes that go together with
+    /// their jobs. The operation's result lists the volumes that it has deleted as `deleted_volumes`.
     pub volumes: Vec<String>,
-    /// One line for each service that stays although the request names none.
+    /// One line for each service that stays although the request names none, and one for the containers of runs that stay.
     pub kept_services: Vec<String>,
     /// One line for each volume that stays because something else uses it.
     pub kept_volumes: Vec<String>,

@@ -39,6 +39,8 @@ pub const EXPORT_PATH: &str = "/v1/stacks:export";
 pub const CONFIRM_STEP: &str = "confirm";
 /// The field of a `stack_apply` operation's result that lists the jobs which were restarted after their dependencies.
 pub const RESTARTED_FIELD: &str = "restarted";
+/// The field of a `stack_apply` operation's result that lists the volumes outside the stack which `compose down` has deleted.
+pub const DELETED_VOLUMES_FIELD: &str = "deleted_volumes";
 /// The maximum number of objects in a stack. They are admitted one after the other while other transactions wait.
 pub const MAX_OBJECTS: usize = 2_000;
 /// The number of revisions that a stack keeps.

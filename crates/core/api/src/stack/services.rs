@@ -1,14 +1,20 @@
 //! Finds the Compose services in the jobs of a stack, and the objects that belong to them.
 
+use super::names::PROJECT_LABEL;
 use crate::{
     Error, Name, Result,
     object::{ObjectKind, ObjectRef},
     resource::Kind,
     spec::{JobSpec, PodTemplate, SERVICE_LABEL},
 };
+use std::collections::BTreeMap;
 
 /// The label of a job that lists its further services, separated by spaces and in the order of their containers.
 pub const MEMBERS_LABEL: &str = "roost.compose.members";
+/// The label that marks the container of a run.
+pub const ONE_OFF_LABEL: &str = "com.docker.compose.oneoff";
+/// The number of random bytes that the name of a run's anonymous volume ends with, in hexadecimal.
+pub const RUN_VOLUME_BYTES: usize = 8;
 
 /// Returns the services that a job runs, in the order of their containers. A job that is not from a Compose file has none.
 pub fn services_of(template: &PodTemplate) -> impl Iterator<Item = &str> {
@@ -38,6 +44,18 @@ pub fn references(template: &PodTemplate) -> impl Iterator<Item = ObjectRef> {
 pub fn is_directory_volume(project: &str, volume: &str) -> bool {
     let rest = volume.get(project.len()..).and_then(|rest| rest.strip_prefix("_dir"));
     rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('_'))
+}
+
+/// Returns the service of a standalone container with these labels, if it is the container of one of the stack's runs.
+pub fn service_of_run<'a>(stack: &Name, labels: &'a BTreeMap<String, String>) -> Option<&'a String> {
+    let is_run = labels.contains_key(ONE_OFF_LABEL) && labels.get(PROJECT_LABEL)? == stack.local();
+    labels.get(SERVICE_LABEL).filter(|_| is_run)
+}
+
+/// Whether a volume has the form of name that the anonymous volumes of a stack's runs get.
+pub fn is_volume_of_run(stack: &Name, volume: &str) -> bool {
+    let random = volume.strip_prefix(stack.as_str()).and_then(|rest| rest.strip_prefix(".run."));
+    random.is_some_and(|text| text.len() == 2 * RUN_VOLUME_BYTES && text.bytes().all(|byte| byte.is_ascii_hexdigit()))
 }
 
 /// Fails if a command names services, and would also remove one that it does not name.

@@ -1,10 +1,16 @@
 //! `roost compose down`: removes the services that a project's files enable, and the stack once it has no others.
 
-use super::{Session, containers, disk::Disk, load, names, refuse};
-use crate::{client::change::print_planned_action, output::message, stack_client};
+use super::{Session, disk::Disk, load, names, refuse};
+use crate::{
+    client::{change::print_planned_action, operation},
+    output::message,
+    stack_client,
+};
 use api::{
     Name, Result, Span,
-    stack::{Action, ComposeFiles, ComposeService, StackDownPlan, StackDownRequest, StackObject, StackPlan},
+    stack::{
+        Action, ComposeFiles, ComposeService, DELETED_VOLUMES_FIELD, StackDownPlan, StackDownRequest, StackObject, StackPlan,
+    },
 };
 use clap::Args;
 use compose::{Project, translate};
@@ -78,8 +84,8 @@ async fn load_request(session: &Session, args: DownArgs) -> Result<(Name, StackD
     Ok((stack, request))
 }
 
-async fn send(session: &Session, stack: &Name, request: &StackDownRequest, dry_run: bool) -> Result<StackDownPlan> {
-    match session.client.post(&format!("{}/down?dry_run={dry_run}", stack_client::path_of(stack)), request).await {
+async fn send(session: &Session, stack: &Name, request: &StackDownRequest) -> Result<StackDownPlan> {
+    match session.client.post(&format!("{}/down?dry_run={}", stack_client::path_of(stack), session.dry_run), request).await {
         Err(error) => Err(stack_client::explain_older_manager(&session.client, error).await),
         answer => answer,
     }
@@ -90,6 +96,16 @@ fn print_dry_run(plan: &StackDownPlan, options: &stack_client::Options) -> Resul
     let code = plan.change.as_ref().map_or(Ok(0), |change| stack_client::print_dry_run(change, options))?;
     stack_client::print_notes(&plan.kept_volumes);
     plan.volumes.iter().try_fold(code, |_, name| print_planned_action(&format!("delete volume {name}")))
+}
+
+/// Reports the containers of runs that a plan removes, once they are gone. Returns the exit code.
+async fn report_runs(session: &Session, stack: &Name, plan: &StackDownPlan) -> Result<u8> {
+    let Some(id) = plan.operation.as_ref().filter(|_| !plan.runs.is_empty()) else {
+        return plan.runs.iter().try_fold(0, |_, name| print_planned_action(&format!("remove container {name}")));
+    };
+    stack_client::wait_quietly(&session.client, stack, id).await?;
+    plan.runs.iter().for_each(|name| message::done(&format!("removed container {name}")));
+    Ok(0)
 }
 
 /// Prints an accepted plan, waits for its operation, and reports what that has done.
@@ -106,25 +122,20 @@ async fn follow(session: &Session, stack: &Name, plan: &StackDownPlan, options: 
         stack_client::finish(&session.client, change, options).await?;
     }
     stack_client::print_notes(&plan.kept_volumes);
-    plan.volumes.iter().for_each(|name| message::done(&format!("deleted volume {name}")));
+    if let Some(id) = plan.operation.as_ref().filter(|_| !plan.volumes.is_empty()) {
+        let value = operation::outcome(&session.client, id).await?.value.unwrap_or_default();
+        let deleted: Vec<String> = api::json::from_value(&value[DELETED_VOLUMES_FIELD]).unwrap_or_default();
+        deleted.iter().for_each(|name| message::done(&format!("deleted volume {name}")));
+    }
     Ok(0)
 }
 
 pub async fn run(session: &Session, args: DownArgs) -> Result<u8> {
     refuse(&[(args.rmi.is_some(), "--rmi", "to delete the images that nothing uses, use: roost image prune")])?;
     let (stack, request) = load_request(session, args).await?;
-    // A request that the manager refuses must not cost the containers of runs.
-    let mut plan = send(session, &stack, &request, true).await?;
+    let plan = send(session, &stack, &request).await?;
     stack_client::print_notes(&plan.kept_services);
-    let of_runs = if request.remove_orphans {
-        containers::remove_one_offs(session, &stack, request.services.is_empty()).await?
-    } else {
-        containers::note_one_offs(session, &stack).await.map(|()| 0)?
-    };
-    if !session.dry_run {
-        containers::leftovers::delete_volumes(&session.client, &stack).await?;
-        plan = send(session, &stack, &request, false).await?;
-    }
+    let of_runs = report_runs(session, &stack, &plan).await?;
     if !plan.exists {
         message::note(&format!("the project {stack} has no services in this cluster"));
     }

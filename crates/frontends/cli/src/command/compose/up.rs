@@ -245,7 +245,7 @@ impl Change {
             restart_after: self.restart_after.clone(),
         };
         let has_rules = how.keep_services.is_some() || !how.restart_after.is_empty();
-        let of_runs = if remove_orphans { containers::remove_one_offs(session, self.loaded.name(), false).await? } else { 0 };
+        let of_runs = if remove_orphans { containers::remove_ended_runs(session, self.loaded.name()).await? } else { 0 };
         let mut applied = prepare::apply(&session.client, &self.loaded, how.clone(), &options).await;
         let has_conflict = applied.as_ref().is_err_and(|error| error.kind == api::Kind::Conflict);
         if has_conflict && !session.dry_run && containers::leftovers::release_ports(&session.client, self.loaded.name()).await? {

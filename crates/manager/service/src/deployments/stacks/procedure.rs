@@ -11,7 +11,7 @@ use super::{
     history::{self, Content, stack_ref},
     item, power,
     progress::{Data, Progress, Revisions},
-    removal::Leftovers,
+    removal::{Leftovers, Teardown},
 };
 use crate::{images::follow_fetch, kubernetes::manifests::declared};
 use api::{
@@ -20,7 +20,7 @@ use api::{
     image::registry::external::registry_of_image,
     operation::{OperationKind, OperationProgress, OperationResult},
     project::local_name,
-    stack::{RESTARTED_FIELD, RevisionState, StackRequest, StackRevision},
+    stack::{DELETED_VOLUMES_FIELD, RESTARTED_FIELD, RevisionState, StackRequest, StackRevision},
     view::{BootstrapRequest, Login, PullRequest},
 };
 use cluster::{CachedState, Transaction, clock};
@@ -52,18 +52,22 @@ impl Procedure for Stacks {
 
     async fn run(&self, step: Step, ctx: &Context<Data>) -> Result<()> {
         let data = ctx.data()?;
-        match step {
+        // A run may need the services and volumes until it has stopped.
+        if data.progress.applied.is_none() {
+            self.wait_until_stopped(&data.teardown.runs).await;
+        }
+        let outcome = match step {
             Step::Fetch => self.fetch(ctx, &data).await,
             Step::Commit if data.progress.applied.is_some() => Ok(()),
             Step::Commit => Box::pin(self.commit(ctx, &data)).await,
             Step::Wait => self.wait(ctx, data).await,
             Step::Confirm => self.wait_for_confirmation(ctx, &data).await,
-            Step::CleanUp => {
-                Box::pin(self.finish(ctx, &data)).await?;
-                Box::pin(restart_dependants(ctx, &data)).await?;
-                Box::pin(self.delete_volumes(ctx.actor(), &data.teardown)).await
-            }
+            Step::CleanUp => Box::pin(self.conclude(ctx, &data)).await,
             Step::Delete => Box::pin(self.delete_all(ctx, &data)).await,
+        };
+        match outcome {
+            Err(error) if Self::is_irreversible(step) => Err(ctx.data()?.explain(error)),
+            other => other,
         }
     }
 
@@ -114,10 +118,13 @@ impl Procedure for Stacks {
     }
 
     fn result(data: &Data) -> OperationResult {
-        let Progress { summary, warnings, revisions, restarted, .. } = &data.progress;
+        let Progress { summary, warnings, revisions, restarted, deleted_volumes, .. } = &data.progress;
         let mut value = revisions.map(|revisions| serde_json::json!({"revision": revisions.number}));
         if !restarted.is_empty() {
             value.get_or_insert_default()[RESTARTED_FIELD] = serde_json::json!(restarted);
+        }
+        if !deleted_volumes.is_empty() {
+            value.get_or_insert_default()[DELETED_VOLUMES_FIELD] = serde_json::json!(deleted_volumes);
         }
         OperationResult { summary: summary.iter().cloned().collect(), warnings: warnings.clone(), value }
     }
@@ -289,6 +296,41 @@ impl Stacks {
         let within = data.confirm_within.unwrap_or_default();
         let expired = || Error::failed(format!("revision {number} of stack {name} was not confirmed within {within}"));
         verdict.await?.then_some(()).ok_or_else(expired)
+    }
+
+    /// Does the work that follows a successful change.
+    async fn conclude(&self, ctx: &Context<Data>, data: &Data) -> Result<()> {
+        Box::pin(self.finish(ctx, data)).await?;
+        Box::pin(restart_dependants(ctx, data)).await?;
+        Box::pin(self.delete_volumes(ctx, &data.teardown)).await
+    }
+
+    /// Deletes the volumes outside the stack that a `compose down` has chosen, and records each one.
+    async fn delete_volumes(&self, ctx: &Context<Data>, teardown: &Teardown) -> Result<()> {
+        for volume in &teardown.volumes {
+            let (name, server) = volume;
+            let is_deleted = match self.volumes.delete_volume(ctx.actor(), name, server.as_ref(), false).await {
+                Ok(_) => true,
+                // The previous manager may have died between the deletion and its record.
+                Err(error) if error.kind == Kind::NotFound => ctx.is_resumed(),
+                Err(error) => return Err(error),
+            };
+            let recorded = ctx.update(|data| {
+                if is_deleted && data.teardown.volumes.contains(volume) {
+                    data.progress.deleted_volumes.push(name.clone());
+                }
+                data.teardown.volumes.retain(|other| other != volume);
+            });
+            recorded.await?;
+        }
+        // A run that has just ended deletes its own volumes at the same time.
+        for (name, server) in &teardown.run_volumes {
+            match self.volumes.delete_volume(ctx.actor(), name, server.as_ref(), false).await {
+                Err(error) if !matches!(error.kind, Kind::NotFound | Kind::Conflict) => return Err(error),
+                _ => {}
+            }
+        }
+        Ok(())
     }
 
     async fn finish(&self, ctx: &Context<Data>, data: &Data) -> Result<()> {

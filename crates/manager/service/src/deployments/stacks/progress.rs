@@ -34,6 +34,15 @@ impl Data {
             progress: Progress::default(),
         }
     }
+
+    /// Adds the work that is finished to the error of a step that undoes nothing.
+    pub(super) fn explain(&self, mut error: Error) -> Error {
+        let runs = self.teardown.runs.iter().map(|name| format!("removed container {name}"));
+        let volumes = self.progress.deleted_volumes.iter().map(|name| format!("deleted volume {name}"));
+        let lines = runs.chain(self.progress.summary.clone()).chain(volumes);
+        error.details.extend(lines.map(|line| format!("already done: {line}")));
+        error
+    }
 }
 
 /// The revision that the operation has stored, and the one before it.
@@ -57,6 +66,30 @@ pub(super) struct Progress {
     pub due: Vec<Name>,
     #[serde(default)]
     pub restarted: Vec<Name>,
+    /// The volumes outside the stack that a `compose down` has deleted.
+    #[serde(default)]
+    pub deleted_volumes: Vec<String>,
     pub summary: Option<String>,
     pub warnings: Vec<String>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_late_error_names_the_finished_work_and_not_the_rest() {
+        let mut data = Data::new(&"shop".parse().unwrap());
+        data.teardown.runs.push("shop-web-run-1".parse().unwrap());
+        data.teardown.volumes.push(("shop_busy".to_owned(), None));
+        data.progress.summary = Some("stack shop is deleted".to_owned());
+        data.progress.deleted_volumes.push("shop_rows".to_owned());
+        let expected = [
+            "a cause",
+            "already done: removed container shop-web-run-1",
+            "already done: stack shop is deleted",
+            "already done: deleted volume shop_rows",
+        ];
+        assert_eq!(data.explain(Error::conflict("volume shop_busy is used by c1").detail("a cause")).details, expected);
+    }
 }

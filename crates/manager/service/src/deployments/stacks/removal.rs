@@ -56,8 +56,12 @@ pub(super) struct Teardown {
     pub spared: Vec<ObjectRef>,
     /// The grace period with which the request has stopped the jobs.
     pub grace: Option<Span>,
-    /// The volumes outside the stack that are deleted last, each with its server.
+    /// The containers of runs that the request has removed, and that may still be stopping.
+    pub runs: Vec<Name>,
+    /// The volumes outside the stack that have yet to be deleted, each with its server.
     pub volumes: Vec<(String, Option<Name>)>,
+    /// The anonymous volumes of runs, each with its server. They are deleted last, and are not reported.
+    pub run_volumes: Vec<(String, Option<Name>)>,
 }
 
 /// Whether an object that has left its stack is removed in the commit itself.
@@ -138,15 +142,10 @@ impl Stacks {
         problems
     }
 
-    /// Deletes the volumes outside the stack that a `compose down` has chosen. Those that are gone already are skipped.
-    pub(super) async fn delete_volumes(&self, actor: &Actor, teardown: &Teardown) -> Result<()> {
-        for (name, server) in &teardown.volumes {
-            match self.volumes.delete_volume(actor, name, server.as_ref(), false).await {
-                Err(error) if error.kind != api::Kind::NotFound => return Err(error),
-                _ => {}
-            }
-        }
-        Ok(())
+    /// Waits until removed containers have stopped. A server may not be answering, so the end of the time is not an error.
+    pub(super) async fn wait_until_stopped(&self, containers: &[Name]) {
+        let is_gone = |cached: &CachedState| !containers.iter().any(|name| is_stopping(&cached.state, name.as_str()));
+        let _ = timeout(STOP_TIMEOUT, self.cluster.wait_for(|cached| is_gone(cached).then_some(()))).await;
     }
 
     async fn remove_member(&self, actor: &Actor, owner: &ObjectRef, object: &ObjectRef) -> Option<String> {

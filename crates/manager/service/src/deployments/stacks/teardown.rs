@@ -5,7 +5,7 @@ use super::{
     change::{Change, Owner, Purpose},
     compose::{
         Members,
-        down::{self, Decision, Inventory},
+        down::{self, Decision, Inventory, Run},
     },
     generated,
     history::stack_ref,
@@ -15,12 +15,13 @@ use super::{
     removal::Teardown,
     requests::{check_idle, plan_of},
 };
+use crate::{state::view, workloads::containers};
 use admit::{Actor, Verb};
 use api::{
-    Error, Name, Result, Span,
+    ClusterState, Error, Name, Result, Span, Target,
     project::ProjectScope,
-    stack::{PowerAction, StackDownPlan, StackDownRequest, StackPlan, StackRequest},
-    view::VolumeView,
+    stack::{PowerAction, StackDownPlan, StackDownRequest, StackPlan, StackRequest, services::service_of_run},
+    view::{InstanceState, VolumeView},
 };
 use cluster::{CachedState, Transaction};
 use operation::Start;
@@ -37,11 +38,14 @@ struct Decided<'a> {
 }
 
 impl<'a> Decided<'a> {
-    fn new(cached: &CachedState, name: &'a Name, request: &'a StackDownRequest, volumes: Vec<VolumeView>) -> Result<Self> {
+    fn new(cached: &CachedState, actor: &Actor, name: &'a Name, request: &'a StackDownRequest) -> Result<Self> {
+        let volumes = admit::volume::views_in(&cached.state, ProjectScope::One(name.project()));
+        // A stack's token can neither create nor see the containers of runs.
+        let runs = if actor.stack().is_none() { runs_of(&cached.state, name) } else { Vec::new() };
         let members = Members::of(&cached.state, name);
         let generated = members.objects.iter().filter(|object| generated::is_generated(&cached.state, object)).cloned().collect();
         let (keys, count) = (names::own_names(cached, name, &members.objects).keys, members.objects.len());
-        let decision = down::decide(request, &Inventory { stack: name, members, generated, keys, volumes })?;
+        let decision = down::decide(request, &Inventory { stack: name, members, generated, keys, volumes, runs })?;
         let revision = cached.stacks.get(name).map(|stack| stack.revision);
         let affects_stack = revision.is_some() && (decision.deletes_stack || decision.keep.len() < count);
         Ok(Self { name, request, decision, revision, affects_stack })
@@ -62,16 +66,47 @@ impl<'a> Decided<'a> {
         match (changes_stack, self.decision.deletes_stack) {
             (true, true) => Some((vec![Step::Delete, Step::CleanUp], format!("delete stack {name}"))),
             (true, false) => Some((vec![Step::Commit, Step::Wait, Step::CleanUp], format!("remove services of stack {name}"))),
-            _ if self.decision.volumes.is_empty() => None,
-            _ => Some((vec![Step::CleanUp], format!("delete volumes of stack {name}"))),
+            _ if !self.decision.volumes.is_empty() => Some((vec![Step::CleanUp], format!("delete volumes of stack {name}"))),
+            _ if self.decision.runs.is_empty() && self.decision.run_volumes.is_empty() => None,
+            _ => Some((vec![Step::CleanUp], format!("remove runs of stack {name}"))),
         }
     }
 
     fn teardown(&self) -> Teardown {
-        let volumes = self.decision.volumes.iter().map(|volume| (volume.name.clone(), volume.server.clone())).collect();
-        let (remove_data, grace) = (self.request.remove_volumes, self.request.grace);
-        Teardown { remove_data, spared: self.decision.orphans.clone(), grace, volumes }
+        let Self { request, decision, .. } = self;
+        let with_server = |volume: &VolumeView| (volume.name.clone(), volume.server.clone());
+        Teardown {
+            remove_data: request.remove_volumes,
+            spared: decision.orphans.clone(),
+            grace: request.grace,
+            runs: decision.runs.clone(),
+            volumes: decision.volumes.iter().map(with_server).collect(),
+            run_volumes: decision.run_volumes.iter().map(with_server).collect(),
+        }
     }
+}
+
+/// Returns the containers of a stack's runs.
+fn runs_of(state: &ClusterState, stack: &Name) -> Vec<Run> {
+    let mut runs = Vec::new();
+    for (name, spec) in stack.project().entries(&state.containers) {
+        if service_of_run(stack, &spec.template.labels).is_some() {
+            let now = view::container(state, spec).state;
+            let has_ended = matches!(now, InstanceState::Exited | InstanceState::Failed | InstanceState::Stopped);
+            runs.push(Run { name: name.clone(), has_ended });
+        }
+    }
+    runs
+}
+
+/// Removes those of the containers that still exist. Their servers stop them with their own grace periods.
+fn stage_run_removals(txn: &mut Transaction, runs: &[Name]) -> Result<()> {
+    for name in runs {
+        if txn.state().containers.contains_key(name) {
+            containers::stage_remove(txn, &Target { server: None, name: name.clone(), slot: None }, true)?;
+        }
+    }
+    Ok(())
 }
 
 /// Stops jobs if the request has its own grace period, and returns those that this changes.
@@ -92,9 +127,8 @@ impl Stacks {
         actor.may(Verb::Deploy)?;
         power::check_grace(request.grace)?;
         self.cluster.wait_for_reports().await;
-        let volumes =
-            if request.remove_volumes { self.volumes.list(ProjectScope::One(name.project())).await } else { Vec::new() };
-        let mut decided = Decided::new(&self.cluster.cached(), name, request, volumes)?;
+        self.cluster.wait_for_liveness().await;
+        let mut decided = Decided::new(&self.cluster.cached(), actor, name, request)?;
         decided.check_token(actor, dry_run)?;
         decided.decision.volumes.retain(|volume| dry_run || !down::goes_with_job(volume));
         let decision = &decided.decision;
@@ -102,6 +136,7 @@ impl Stacks {
             exists: decided.revision.is_some(),
             deletes_stack: decided.affects_stack && decision.deletes_stack,
             change: if decided.affects_stack { Some(Box::pin(self.try_removal(actor, &decided)).await?) } else { None },
+            runs: decision.runs.clone(),
             volumes: decision.volumes.iter().map(|volume| volume.name.clone()).collect(),
             kept_services: decision.kept_services.clone(),
             kept_volumes: decision.kept_volumes.clone(),
@@ -112,6 +147,7 @@ impl Stacks {
         let secret = self.operations.seal(&StackRequest { keep: decision.keep.clone(), ..StackRequest::default() })?;
         let started = self.cluster.transact_with(actor, false, |txn| {
             check_idle(&txn.cached(), name, Some(decided.revision.unwrap_or(0)))?;
+            stage_run_removals(txn, &decision.runs)?;
             let stopped = stage_stops(txn, &decision.jobs, request.grace)?;
             let data = Data { teardown: decided.teardown(), ..Data::new(name) };
             let (target, description, secret) = (stack_ref(name), description.clone(), Some(secret.clone()));
@@ -131,8 +167,12 @@ impl Stacks {
         let (keep, remove_data) = (decision.keep.clone(), decided.request.remove_volumes);
         let request = StackRequest { keep, remove_data, ..StackRequest::default() };
         let change = Change { spared: &decision.orphans, ..Change::new(Owner::Stack(name), &request, Purpose::Apply) };
-        let tried =
-            self.resources.manifests.with_webhooks(|| self.cluster.transact_with(actor, true, |txn| self.stage(txn, &change)));
+        let tried = self.resources.manifests.with_webhooks(|| {
+            self.cluster.transact_with(actor, true, |txn| {
+                stage_run_removals(txn, &decision.runs)?;
+                self.stage(txn, &change)
+            })
+        });
         let staged = tried.await?.0;
         let unchanged = !decision.deletes_stack && revision > 0 && staged.is_empty();
         Ok(StackPlan { unchanged, ..plan_of(name, revision, &staged) })

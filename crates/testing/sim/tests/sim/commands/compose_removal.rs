@@ -2,9 +2,9 @@
 
 use super::{
     compose::{abandon, compose, project},
-    harness::{Lab, ok, with_tiny},
+    harness::{Lab, advance, ok, with_tiny},
 };
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 fn list(lab: &Lab, kind: &str) -> String {
     ok(lab, &format!("{kind} list -q")).stdout.lines().collect::<Vec<_>>().join(" ")
@@ -75,6 +75,36 @@ fn down_needs_no_client_once_it_is_accepted() {
         assert_eq!([list(lab, "job"), list(lab, "stack")], ["", ""]);
         let left = list(lab, "volume");
         assert!(left.starts_with("shop-old.1.") && !left.contains(' '), "{left}");
+    });
+}
+
+#[test]
+fn down_needs_no_client_to_remove_runs_and_what_they_use() {
+    with_tiny(1, |lab| {
+        project(lab, &[("web", "volumes: ['app:/app', /app/modules]")], "volumes: {app: }");
+        compose(lab, "up -d", 0);
+        let run = compose(lab, "run -d web", 0).text().to_owned();
+        advance(Duration::from_secs(5));
+        assert!(list(lab, "volume").contains("shop.run."));
+        let plan = compose(lab, "down -v --remove-orphans --dry-run", 2);
+        assert!(plan.stdout.contains(&format!("remove container {run}")) && plan.stdout.contains("volume shop_app"), "{plan}");
+        assert_eq!(lab.containers().len(), 2);
+
+        abandon(lab, "down -v --remove-orphans");
+        assert!(lab.containers().is_empty());
+        assert_eq!([list(lab, "volume"), list(lab, "stack")], ["", ""]);
+    });
+}
+
+#[test]
+fn down_reports_the_runs_and_volumes_that_it_has_removed() {
+    with_tiny(1, |lab| {
+        project(lab, &[("db", "volumes: ['rows:/rows']")], "volumes: {rows: }");
+        let run = compose(lab, "run -d db", 0).text().to_owned();
+        assert!(compose(lab, "down", 0).stderr.contains(&format!("with what they use: {run};")));
+        let output = compose(lab, "down -v --remove-orphans", 0).to_string();
+        assert!(output.contains(&format!("removed container {run}")) && output.contains("deleted volume shop_rows"), "{output}");
+        assert_eq!((lab.containers().len(), list(lab, "volume")), (0, String::new()));
     });
 }
 

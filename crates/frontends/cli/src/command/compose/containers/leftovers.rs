@@ -2,21 +2,14 @@
 
 use api::{
     Kind, Name, Result, path,
+    stack::services::{RUN_VOLUME_BYTES, is_volume_of_run},
     view::{ChangeSummary, VolumeView},
 };
 use wire::client::Client;
 
-/// The number of random bytes in the name of a run's volume.
-const RANDOM_BYTES: usize = 8;
-
 /// Returns a new name for an anonymous volume of a run that cannot be kept among the container's own files.
 pub fn new_volume_name(stack: &Name) -> String {
-    format!("{stack}.run.{}", hex::encode(base::env::random_bytes::<RANDOM_BYTES>()))
-}
-
-pub fn is_volume_of_run(stack: &Name, volume: &str) -> bool {
-    let random = volume.strip_prefix(&format!("{stack}.run."));
-    random.and_then(|text| hex::decode(text).ok()).is_some_and(|bytes| bytes.len() == RANDOM_BYTES)
+    format!("{stack}.run.{}", hex::encode(base::env::random_bytes::<RUN_VOLUME_BYTES>()))
 }
 
 /// Deletes the volumes of runs whose containers are gone. Another command may be doing the same.

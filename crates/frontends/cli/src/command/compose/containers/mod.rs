@@ -9,24 +9,16 @@ use super::{
     deployed::{self, Deployed},
     load,
 };
-use crate::{
-    client::change::print_planned_action,
-    command::lifecycle::{in_progress, wait_until_removed},
-    container_list,
-    output::message,
-    progress::{self, WaitOptions, WaitState},
-};
+use crate::{client::change::print_planned_action, command::lifecycle::wait_until_removed, container_list, output::message};
 use api::{
     Error, Kind, Name, Result, path,
+    stack::services::service_of_run,
     view::{ChangeSummary, ContainerView, InstanceState, JobView},
 };
-use compose::translate::{PROJECT_LABEL, SERVICE_LABEL};
 use serde::Serialize;
 use std::time::Duration;
 use wire::client::Client;
 
-/// The label that marks the container of a run.
-pub const ONE_OFF_LABEL: &str = "com.docker.compose.oneoff";
 /// The longest wait for the container of a run to be removed.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(180);
 
@@ -94,9 +86,7 @@ async fn one_offs(client: &Client, stack: &Name) -> Result<Vec<ServiceContainer>
         listed => listed?,
     };
     let own = |view: ContainerView| {
-        let is_own =
-            view.job.is_none() && view.labels.contains_key(ONE_OFF_LABEL) && view.labels.get(PROJECT_LABEL)? == stack.as_str();
-        let service = view.labels.get(SERVICE_LABEL).filter(|_| is_own)?.clone();
+        let service = service_of_run(stack, &view.labels).filter(|_| view.job.is_none())?.clone();
         Some(ServiceContainer { service, member: None, view })
     };
     Ok(all.into_iter().filter_map(own).collect())
@@ -145,28 +135,17 @@ async fn select(
     Ok(all)
 }
 
-/// Removes a container after its grace period, which a forced removal alone would not give it.
-async fn stop_and_remove(client: &Client, one: &ServiceContainer) -> Result<()> {
-    if one.view.pid.is_some() && !one.view.is_server_lost() {
-        client.post::<_, ChangeSummary>(&format!("{}/stop", one.path()), &()).await?;
-        let path = format!("{}?watch=true", one.path());
-        let judge = |view: &ContainerView| if view.pid.is_some() { in_progress("stopping") } else { WaitState::Reached };
-        progress::wait_until(client, WaitOptions { name: &one.view.name, path: &path, timeout: REMOVE_TIMEOUT }, judge).await?;
-    }
-    client.delete::<_, ChangeSummary>(&format!("{}?force=true", one.path()), &()).await.map(drop)
-}
-
-/// Removes the containers of runs that have ended, and with `running` the others too. Returns the exit code.
-pub async fn remove_one_offs(session: &Session, stack: &Name, running: bool) -> Result<u8> {
+/// Removes the containers of runs that have ended. Returns the exit code.
+pub async fn remove_ended_runs(session: &Session, stack: &Name) -> Result<u8> {
     let (client, mut all) = (&session.client, one_offs(&session.client, stack).await?);
-    all.retain(|one| running || one.has_ended());
+    all.retain(ServiceContainer::has_ended);
     if session.dry_run {
         return all.iter().try_fold(0, |_, one| print_planned_action(&format!("remove container {}", one.view.name)));
     }
     for one in &all {
-        match stop_and_remove(client, one).await {
-            Err(error) if error.kind == Kind::NotFound => {}
-            removed => removed?,
+        match client.delete::<_, ChangeSummary>(&format!("{}?force=true", one.path()), &()).await {
+            Err(error) if error.kind != Kind::NotFound => return Err(error),
+            _ => {}
         }
     }
     for one in &all {
@@ -174,16 +153,4 @@ pub async fn remove_one_offs(session: &Session, stack: &Name, running: bool) -> 
         message::done(&format!("removed container {}", one.view.name));
     }
     Ok(0)
-}
-
-/// Tells the user about the containers of runs that a command leaves.
-pub async fn note_one_offs(session: &Session, stack: &Name) -> Result<()> {
-    let names: Vec<String> = one_offs(&session.client, stack).await?.into_iter().map(|one| one.view.name).collect();
-    if !names.is_empty() {
-        message::note(&format!(
-            "these containers of runs stay, with what they use: {}; remove them with --remove-orphans",
-            names.join(", ")
-        ));
-    }
-    Ok(())
 }

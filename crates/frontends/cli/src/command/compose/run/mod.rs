@@ -5,7 +5,7 @@ mod server;
 
 use super::{
     Session,
-    containers::{ONE_OFF_LABEL, leftovers},
+    containers::leftovers,
     exec::{ProcessArgs, split},
     up::{Change, ImageArgs, Selection},
 };
@@ -31,7 +31,10 @@ use api::{
     primitives::name::NAME_MAX,
     resource,
     spec::{ContainerSpec, HealthCheck, OnChange, PodTemplate, Power, Probe, Restart},
-    stack::CONFIRM_STEP,
+    stack::{
+        CONFIRM_STEP,
+        services::{ONE_OFF_LABEL, is_volume_of_run},
+    },
     view::PullPolicy,
 };
 use clap::Args;
@@ -248,7 +251,7 @@ pub async fn run(mut session: Session, args: RunArgs) -> Result<u8> {
     }
     let pull = (args.images.pull_policy() == PullPolicy::Never).then_some(PullArg::Never);
     let flags = CreateFlags { pull, quiet: args.quiet, ..CreateFlags::default() };
-    let has_own_volumes = spec.template.volumes().any(|name| leftovers::is_volume_of_run(&stack, name));
+    let has_own_volumes = spec.template.volumes().any(|name| is_volume_of_run(&stack, name));
     let code = Box::pin(container::run_spec(&session.client, spec, &flags, container::Attendance { console, detach })).await?;
     if has_own_volumes && let Err(error) = leftovers::delete_volumes(&session.client, &stack).await {
         message::note(&format!("warning: an anonymous volume stays until the next run: {error}"));

@@ -1,4 +1,4 @@
-//! Chooses the services, objects and volumes that `compose down` removes.
+//! Chooses the services, objects, runs and volumes that `compose down` removes.
 
 use super::Members;
 use api::{
@@ -10,7 +10,7 @@ use api::{
     stack::{
         StackDownRequest,
         names::PROJECT_LABEL,
-        services::{check_whole_pods, is_directory_volume, no_service, objects_of, references, service_names},
+        services::{check_whole_pods, is_directory_volume, is_volume_of_run, no_service, objects_of, references, service_names},
     },
     view::VolumeView,
     volume::anonymous::Slot,
@@ -27,6 +27,13 @@ pub struct Inventory<'a> {
     pub keys: BTreeMap<String, String>,
     /// The volumes of the stack's project, including those of other stacks.
     pub volumes: Vec<VolumeView>,
+    pub runs: Vec<Run>,
+}
+
+/// The container of a `compose run`. It is not an object of the stack.
+pub struct Run {
+    pub name: Name,
+    pub has_ended: bool,
 }
 
 /// What a request removes.
@@ -42,6 +49,10 @@ pub struct Decision {
     pub keep: Vec<ObjectRef>,
     /// The volumes to delete that no stack owns, such as those that an earlier `down` has kept.
     pub volumes: Vec<VolumeView>,
+    /// The containers of runs that are removed.
+    pub runs: Vec<Name>,
+    /// The anonymous volumes of runs that no container needs any more. They go even if the request keeps volumes.
+    pub run_volumes: Vec<VolumeView>,
     pub kept_services: Vec<String>,
     pub kept_volumes: Vec<String>,
 }
@@ -67,11 +78,20 @@ pub fn decide(request: &StackDownRequest, inventory: &Inventory<'_>) -> Result<D
         let keeps_data = request.remove_volumes && decision.keep.iter().any(holds_data);
         decision.keep.retain(|object| keeps_data && (holds_data(object) || inventory.generated.contains(object)));
     }
+    decision.runs = down.runs(&mut decision.kept_services);
+    let without_runs = |volume: &VolumeView| {
+        let used_by = volume.used_by.iter().filter(|user| !decision.runs.contains(*user)).cloned().collect();
+        VolumeView { used_by, ..volume.clone() }
+    };
+    let of_runs = inventory.volumes.iter().filter(|volume| is_volume_of_run(inventory.stack, &volume.name));
+    let run_volumes = of_runs.map(without_runs).filter(|volume| volume.used_by.is_empty()).collect();
+    let volumes: Vec<VolumeView> = volumes.into_iter().map(without_runs).collect();
+    decision.run_volumes = run_volumes;
     for volume in volumes {
         if let Some(user) = volume.used_by.iter().find(|user| !decision.jobs.contains(*user)) {
             decision.kept_volumes.push(format!("volume {} stays, because {user} uses it", volume.name));
-        } else if !down.has_owner(volume) {
-            decision.volumes.push(volume.clone());
+        } else if !down.has_owner(&volume) {
+            decision.volumes.push(volume);
         }
     }
     Ok(decision)
@@ -126,6 +146,17 @@ impl<'a> Down<'a> {
         }
         check_whole_pods(selected.iter().copied().flat_map(service_names), named)?;
         Ok((selected, orphans))
+    }
+
+    /// Returns the containers of runs that are removed. Adds a line to `kept` if they stay for want of `remove_orphans`.
+    fn runs(&self, kept: &mut Vec<String>) -> Vec<Name> {
+        let (request, all) = (self.request, &self.inventory.runs);
+        if !request.remove_orphans && !all.is_empty() {
+            let names = all.iter().map(|run| run.name.local()).collect::<Vec<_>>().join(", ");
+            kept.push(format!("these containers of runs stay, with what they use: {names}; remove them with --remove-orphans"));
+        }
+        let removed = all.iter().filter(|run| request.remove_orphans && (run.has_ended || request.services.is_empty()));
+        removed.map(|run| run.name.clone()).collect()
     }
 
     /// Returns the volumes of the selected services, which are deleted unless something else uses them.

@@ -2,7 +2,7 @@
 
 use super::{
     Members,
-    down::{self, Decision, Inventory},
+    down::{self, Decision, Inventory, Run},
     run::{self, Candidates},
     up::{self, Listed},
 };
@@ -74,7 +74,14 @@ fn decide(mut request: Value) -> Result<Decision> {
     };
     let volumes = ["other", ANONYMOUS, "shop_both", "shop_dir_up", "shop_left", "shop_old", "shop_rows"].map(volume).to_vec();
     let keys = [("job/shop-gone".to_owned(), "gone".to_owned())].into();
-    let inventory = Inventory { stack: &stack, members: members(&jobs), generated: objects("secret/shop-made"), keys, volumes };
+    let inventory = Inventory {
+        stack: &stack,
+        members: members(&jobs),
+        generated: objects("secret/shop-made"),
+        keys,
+        volumes,
+        runs: Vec::new(),
+    };
     down::decide(&request, &inventory)
 }
 
@@ -122,6 +129,60 @@ fn a_named_service_leaves_a_volume_that_another_uses() {
 fn an_unknown_service_and_a_part_of_a_pod_are_refused() {
     let refusal = |service: &str| decide(json!({"files": files(), "services": [service]})).unwrap_err().kind;
     assert_eq!([refusal("wbe"), refusal("agent")], [Kind::NotFound, Kind::Conflict]);
+}
+
+/// Decides about a project without a stack. The run `live` mounts `shop_rows`, and it and the run `ended` have an anonymous volume.
+fn decide_runs(mut request: Value) -> Decision {
+    request["compose_project"] = json!("shop");
+    request["files"] = files();
+    let (request, stack): (StackDownRequest, Name) = (api::json::from_value(request).unwrap(), name("shop"));
+    let mounts = [
+        ("shop.run.000000000000000a", Some("live")),
+        ("shop.run.000000000000000b", Some("ended")),
+        ("shop.run.000000000000000c", None),
+        ("shop.run.mine", None),
+        ("blog.run.000000000000000d", None),
+        ("shop_rows", Some("live")),
+    ];
+    let volumes = mounts.map(|(volume, user)| {
+        let used_by = Vec::from_iter(user.map(name));
+        VolumeView { name: volume.to_owned(), server: None, used_by, record: None, metadata: None }
+    });
+    let inventory = Inventory {
+        stack: &stack,
+        members: Members { objects: Vec::new(), jobs: Vec::new() },
+        generated: Vec::new(),
+        keys: Default::default(),
+        volumes: volumes.to_vec(),
+        runs: vec![Run { name: name("ended"), has_ended: true }, Run { name: name("live"), has_ended: false }],
+    };
+    down::decide(&request, &inventory).unwrap()
+}
+
+/// Returns the last character of each anonymous volume of a run that is deleted.
+fn run_volumes(decision: &Decision) -> String {
+    decision.run_volumes.iter().filter_map(|volume| volume.name.chars().next_back()).collect()
+}
+
+#[test]
+fn runs_stay_with_their_volumes_unless_orphans_are_removed() {
+    let kept = decide_runs(json!({"remove_volumes": true}));
+    assert!(kept.runs.is_empty() && kept.volumes.is_empty());
+    assert_eq!(run_volumes(&kept), "c");
+    assert_eq!(kept.kept_volumes, ["volume shop_rows stays, because live uses it"]);
+    assert!(kept.kept_services[0].starts_with("these containers of runs stay, with what they use: ended, live;"));
+
+    let removed = decide_runs(json!({"remove_volumes": true, "remove_orphans": true}));
+    assert_eq!(removed.runs, ["ended", "live"].map(name));
+    assert_eq!((run_volumes(&removed).as_str(), unowned(&removed)), ("abc", vec!["shop_rows"]));
+    assert!(removed.kept_services.is_empty() && removed.kept_volumes.is_empty());
+}
+
+#[test]
+fn a_request_that_names_services_removes_only_the_runs_that_have_ended() {
+    let decision = decide_runs(json!({"services": ["db"], "remove_volumes": true, "remove_orphans": true}));
+    assert_eq!(decision.runs, [name("ended")]);
+    assert_eq!((run_volumes(&decision).as_str(), unowned(&decision).len()), ("bc", 0));
 }
 
 /// Returns what stays when the job of `web` is applied with these services, and the number of warnings.
