@@ -1,6 +1,7 @@
 //! Tests that kill the manager at every commit of an operation, which must then finish or be undone.
 
 mod app_install;
+mod compose;
 pub mod fixtures;
 mod images;
 pub mod kill_points;
