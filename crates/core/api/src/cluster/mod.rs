@@ -3,6 +3,7 @@
 pub mod app;
 pub mod audit;
 pub mod console;
+pub mod constraints;
 pub mod event;
 mod images;
 pub mod index;

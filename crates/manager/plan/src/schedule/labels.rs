@@ -1,6 +1,11 @@
 //! The labels of servers, including those that every server has without being given them.
 
-use api::{cluster::server::ServerSpec, image::Platform, object::LabelSelector, spec::PlacementRules};
+use api::{
+    cluster::{constraints::allows_server, server::ServerSpec},
+    image::Platform,
+    object::LabelSelector,
+    spec::PlacementRules,
+};
 use std::{borrow::Cow, collections::BTreeMap};
 
 /// The label that only managers have.
@@ -45,7 +50,5 @@ pub(crate) fn is_selected(rules: &PlacementRules, server: &ServerSpec) -> bool {
 
 /// Whether a job's list of servers, its required labels and its selectors all allow this server.
 pub fn is_allowed(rules: &PlacementRules, server: &ServerSpec) -> bool {
-    (rules.servers.is_empty() || rules.servers.contains(&server.name))
-        && rules.require.iter().all(|(key, value)| server.labels.get(key) == Some(value))
-        && is_selected(rules, server)
+    allows_server(rules, &server.name, &server.labels, |selector| matches(selector, server))
 }

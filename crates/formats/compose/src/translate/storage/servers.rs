@@ -4,6 +4,7 @@ use super::places::{Fallback, Place, Places, is_file};
 use crate::translate::{Job, Translator, services_of};
 use api::{
     Name,
+    cluster::constraints::allows_server,
     object::{ObjectKind, ObjectRef},
     spec::Mount,
     stack::directories::DataServer,
@@ -43,10 +44,7 @@ fn connected<'j>(place: &Place, places: &Places, jobs: &'j [Job]) -> Vec<&'j Job
 }
 
 fn allows(job: &Job, server: &DataServer) -> bool {
-    let rules = &job.definition.placement;
-    (rules.servers.is_empty() || rules.servers.contains(&server.name))
-        && rules.require.iter().all(|(key, value)| server.labels.get(key) == Some(value))
-        && (rules.selectors.is_empty() || rules.selectors.iter().any(|selector| selector.matches(&server.labels)))
+    allows_server(&job.definition.placement, &server.name, &server.labels, |selector| selector.matches(&server.labels))
 }
 
 /// Returns the servers that have data of these jobs.
