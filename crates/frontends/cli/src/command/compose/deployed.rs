@@ -22,6 +22,8 @@ pub struct Deployed {
     pub name: Name,
     /// Whether the stack exists.
     pub exists: bool,
+    /// The revision that `objects` belong to. It is 0 if the stack does not exist.
+    pub revision: u32,
     pub objects: BTreeSet<ObjectRef>,
     pub jobs: Vec<JobView>,
 }
@@ -41,12 +43,12 @@ impl Deployed {
     pub async fn fetch_if(client: &Client, name: &Name, reads_jobs: bool) -> Result<Self> {
         let view: StackView = match client.get(&format!("{}/{name}", stack::PATH)).await {
             Err(error) if error.kind == Kind::NotFound => {
-                return Ok(Self { name: name.clone(), exists: false, objects: BTreeSet::new(), jobs: Vec::new() });
+                return Ok(Self { name: name.clone(), exists: false, revision: 0, objects: BTreeSet::new(), jobs: Vec::new() });
             }
             found => found?,
         };
         let objects: BTreeSet<_> = view.objects.into_iter().map(|member| ObjectRef { uid: None, ..member.object }).collect();
-        let mut stack = Self { name: name.clone(), exists: true, objects, jobs: Vec::new() };
+        let mut stack = Self { name: name.clone(), exists: true, revision: view.stack.revision, objects, jobs: Vec::new() };
         let names = stack.job_names();
         if reads_jobs {
             // A stack's token may read its jobs, but may not list all.

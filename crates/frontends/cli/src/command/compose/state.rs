@@ -267,5 +267,7 @@ pub async fn remove(session: &Session, args: RmArgs) -> Result<u8> {
     let keep = stack.objects.iter().filter(|object| !removed.contains(object)).cloned().collect();
     let (dry_run, remove_data) = (session.dry_run, args.volumes);
     let options = stack_client::Options { dry_run, remove_data, yes: true, is_compose: true, ..Default::default() };
-    stack_client::submit(&session.client, &stack.name, StackRequest { keep, ..StackRequest::default() }, &options).await
+    // `keep` lacks whatever another command has added since the stack was read, and that must not be removed.
+    let request = StackRequest { keep, if_revision: Some(stack.revision), ..StackRequest::default() };
+    stack_client::submit(&session.client, &stack.name, request, &options).await
 }
