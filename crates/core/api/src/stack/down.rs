@@ -72,7 +72,7 @@ pub struct StackDownPlan {
     /// The containers of runs that are removed.
     pub runs: Vec<Name>,
     /// The volumes to delete that are not objects of the stack. Only a dry run lists the anonymous volumes that go together with
-    /// their jobs. The operation's result lists the volumes that it has deleted as `deleted_volumes`.
+    /// their jobs and runs. The operation's result lists the volumes that it has deleted as `deleted_volumes`.
     pub volumes: Vec<String>,
     /// One line for each service that stays although the request names none, and one for the containers of runs that stay.
     pub kept_services: Vec<String>,

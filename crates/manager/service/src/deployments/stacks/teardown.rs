@@ -39,9 +39,12 @@ struct Decided<'a> {
 
 impl<'a> Decided<'a> {
     fn new(cached: &CachedState, actor: &Actor, name: &'a Name, request: &'a StackDownRequest) -> Result<Self> {
-        let volumes = admit::volume::views_in(&cached.state, ProjectScope::One(name.project()));
-        // A stack's token can neither create nor see the containers of runs.
-        let runs = if actor.stack().is_none() { runs_of(&cached.state, name) } else { Vec::new() };
+        // A stack's token may see neither volumes nor the containers of runs.
+        let (volumes, runs) = if actor.stack().is_none() {
+            (admit::volume::views_in(&cached.state, ProjectScope::One(name.project())), runs_of(&cached.state, name))
+        } else {
+            (Vec::new(), Vec::new())
+        };
         let members = Members::of(&cached.state, name);
         let generated = members.objects.iter().filter(|object| generated::is_generated(&cached.state, object)).cloned().collect();
         let (keys, count) = (names::own_names(cached, name, &members.objects).keys, members.objects.len());
@@ -132,12 +135,14 @@ impl Stacks {
         decided.check_token(actor, dry_run)?;
         decided.decision.volumes.retain(|volume| dry_run || !down::goes_with_job(volume));
         let decision = &decided.decision;
+        let volumes = decision.volumes.iter().chain(decision.run_volumes.iter().filter(|_| dry_run));
+        let volumes: Vec<String> = volumes.map(|volume| volume.name.clone()).collect();
         let mut plan = StackDownPlan {
             exists: decided.revision.is_some(),
             deletes_stack: decided.affects_stack && decision.deletes_stack,
             change: if decided.affects_stack { Some(Box::pin(self.try_removal(actor, &decided)).await?) } else { None },
             runs: decision.runs.clone(),
-            volumes: decision.volumes.iter().map(|volume| volume.name.clone()).collect(),
+            volumes,
             kept_services: decision.kept_services.clone(),
             kept_volumes: decision.kept_volumes.clone(),
             ..StackDownPlan::default()

@@ -88,6 +88,7 @@ fn down_needs_no_client_to_remove_runs_and_what_they_use() {
         assert!(list(lab, "volume").contains("shop.run."));
         let plan = compose(lab, "down -v --remove-orphans --dry-run", 2);
         assert!(plan.stdout.contains(&format!("remove container {run}")) && plan.stdout.contains("volume shop_app"), "{plan}");
+        assert!(plan.stdout.contains("delete volume shop.run."), "{plan}");
         assert_eq!(lab.containers().len(), 2);
 
         abandon(lab, "down -v --remove-orphans");
