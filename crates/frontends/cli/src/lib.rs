@@ -31,7 +31,6 @@ use args::{Cli, Command};
 use clap::{CommandFactory, FromArgMatches};
 use command::{
     cluster::ClusterCommand,
-    job::JobCommand,
     run::{CreateArgs, RunArgs},
     server::ServerCommand,
 };
@@ -155,14 +154,6 @@ fn parse_create_args(words: Vec<String>) -> api::Result<CreateArgs> {
     match parse_generated(words)? {
         Command::Create(args) => Ok(args),
         _ => Err(api::Error::usage("expected the command roost create")),
-    }
-}
-
-/// Parses a generated `roost job` command line.
-fn parse_job_command(words: Vec<String>) -> api::Result<JobCommand> {
-    match parse_generated(words)? {
-        Command::Job(Deferred(command)) => Ok(command),
-        _ => Err(api::Error::usage("expected a command for jobs")),
     }
 }
 

@@ -44,16 +44,37 @@ impl Healthcheck {
             start_period: span(self.start_period),
             start_interval: span(self.start_interval),
         };
+        let usual = |probe| HealthCheck { interval: DEFAULT_TIME, timeout: DEFAULT_TIME, ..HealthCheck::new(probe) };
+        container.health = self.probe()?.map(|probe| timing.apply_to(usual(probe)));
+        container.image_pace = if container.health.is_none() { timing } else { CheckTiming::default() };
+        Ok(())
+    }
+
+    /// Changes the test of a container's check, if there is a test, and the times that are set in `timing`. The rest stays.
+    pub fn amend(&self, container: &mut ContainerTemplate, timing: CheckTiming) -> Result<()> {
+        let pace = container.image_pace;
+        if let Some(probe) = self.probe()? {
+            container.health.get_or_insert_with(|| pace.apply_to(HealthCheck::new(Probe::Off))).probe = probe;
+        }
+        container.health = container.health.take().map(|check| timing.apply_to(check));
+        container.image_pace = CheckTiming {
+            interval: timing.interval.or(pace.interval),
+            timeout: timing.timeout.or(pace.timeout),
+            retries: timing.retries.or(pace.retries),
+            start_period: timing.start_period.or(pace.start_period),
+            start_interval: timing.start_interval.or(pace.start_interval),
+        };
+        Ok(())
+    }
+
+    fn probe(&self) -> Result<Option<Probe>> {
         let probe = self.test.split_first().map(|(kind, words)| match kind.as_str() {
             "NONE" => Ok(Probe::Off),
             "CMD" => Ok(Probe::Command(words.to_vec())),
             "CMD-SHELL" => Ok(Probe::Command([&SHELL.map(str::to_owned), words].concat())),
             _ => Err(Error::usage(format!("{kind:?} is not a kind of health check: use CMD, CMD-SHELL or NONE"))),
         });
-        let usual = |probe| HealthCheck { interval: DEFAULT_TIME, timeout: DEFAULT_TIME, ..HealthCheck::new(probe) };
-        container.health = probe.transpose()?.map(|probe| timing.apply_to(usual(probe)));
-        container.image_pace = if container.health.is_none() { timing } else { CheckTiming::default() };
-        Ok(())
+        probe.transpose()
     }
 }
 

@@ -1,8 +1,10 @@
 //! Converts between a task's spec and the first container of a pod.
 
 use super::{
-    given, invalid_choice,
-    spec::{self, Amounts, ContainerSpec, Driver, Healthcheck, Resources, TaskSpec, nanos, signed},
+    Origin, given, invalid_choice,
+    spec::{
+        self, Amounts, ContainerSpec, Driver, Healthcheck, NANOS_PER_CPU_UNIT, Resources, TaskSpec, nano_cpus, nanos, signed,
+    },
 };
 use crate::container::{
     health,
@@ -15,17 +17,12 @@ use api::{
 };
 use serde_json::json;
 
-/// The billionths of a core in a thousandth.
-pub const NANOS_PER_CPU_UNIT: u32 = 1_000_000;
+/// The reservation, in a spec that flags edit, of a job that reserves as much as its limit.
+const WHOLE_LIMIT: i64 = -1;
 
-pub fn describe(main: &ContainerTemplate) -> TaskSpec {
+pub fn describe(main: &ContainerTemplate, origin: Origin) -> TaskSpec {
     let capabilities =
         |all: &[String]| all.iter().map(|one| if one == "ALL" { one.clone() } else { format!("CAP_{one}") }).collect();
-    let ulimit = |(name, own): (&String, &Ulimit)| spec::Ulimit {
-        name: name.clone(),
-        soft: own.soft.map_or(-1, signed),
-        hard: own.hard.map_or(-1, signed),
-    };
     let mut container = ContainerSpec {
         image: main.image.name.clone(),
         command: main.entrypoint.clone().unwrap_or_default(),
@@ -44,54 +41,63 @@ pub fn describe(main: &ContainerTemplate) -> TaskSpec {
         sysctls: main.tuning.sysctls.clone(),
         cap_add: capabilities(&main.rights.add),
         cap_drop: capabilities(&main.rights.drop),
-        ulimits: main.tuning.ulimits.iter().map(ulimit).collect(),
+        ulimits: main.tuning.ulimits.iter().map(|(name, own)| spec::Ulimit::new(name, *own)).collect(),
         oom_score: main.tuning.oom_score.unwrap_or_default(),
         ..ContainerSpec::default()
     };
     container.privileges.seccomp.mode.extend(main.rights.unfiltered.then_some("unconfined"));
-    TaskSpec { container, resources: describe_limits(&main.limits), log: describe_log(&main.logging), ..TaskSpec::default() }
+    TaskSpec {
+        container,
+        resources: describe_limits(&main.limits, origin),
+        log: describe_log(&main.logging),
+        ..TaskSpec::default()
+    }
 }
 
 /// Applies the differences between two specs, and returns warnings. Log options without an effect are removed from `task`, because
 /// they may hold tokens.
-pub fn apply(main: &mut ContainerTemplate, before: &TaskSpec, task: &mut TaskSpec) -> Result<Vec<String>> {
+pub fn apply(main: &mut ContainerTemplate, before: &TaskSpec, task: &mut TaskSpec, origin: Origin) -> Result<Vec<String>> {
     let (old, new) = (&before.container, &task.container);
     if new.image != old.image {
         main.image = ImageRef { name: new.image.clone(), digest: None };
     }
-    if new.command != old.command {
-        main.entrypoint = given(&new.command);
-    }
-    if new.args != old.args {
-        main.command = given(&new.args);
-    }
+    set_changed(&mut main.entrypoint, &old.command, &new.command);
+    set_changed(&mut main.command, &old.args, &new.args);
     if new.health != old.health {
         let check = serde_json::from_value::<health::Healthcheck>(json!(new.health));
-        check.map_err(|_| Error::usage("the times of a health check cannot be negative"))?.apply(main)?;
+        let check = check.map_err(|_| Error::usage("the times of a health check cannot be negative"))?;
+        match origin {
+            Origin::Api(_) => check.apply(main)?,
+            Origin::Flags => check.amend(main, new.health.timing)?,
+        }
     }
     if new.mounts != old.mounts {
-        main.mounts.clear();
-        main.volumes.clear();
-        main.tuning.tmpfs.retain(|target, _| new.mounts.iter().any(|one| one.target == *target && old.mounts.contains(one)));
-        new.mounts.iter().try_for_each(|mount| add_mount(main, mount))?;
+        set_mounts(main, &old.mounts, &new.mounts)?;
     }
     if task.resources != before.resources {
-        set_limits(&mut main.limits, &task.resources);
+        set_limits(&mut main.limits, &task.resources, origin);
     }
-    set_variables(main, &new.env)?;
+    let variables = new.env.iter().filter_map(|entry| entry.split_once('='));
+    main.env = variables.map(|(name, value)| (name.to_owned(), value.to_owned())).collect_map();
     set_process(main, old, new)?;
     if task.log == before.log { Ok(Vec::new()) } else { set_log(&mut main.logging, &mut task.log) }
 }
 
-fn set_variables(main: &mut ContainerTemplate, entries: &[String]) -> Result<()> {
-    let before = std::mem::take(&mut main.env);
-    for (name, value) in entries.iter().filter_map(|entry| entry.split_once('=')) {
-        if before.get(name).is_none_or(|old| old != value) {
-            refuse_template(&format!("the variable {name}"), value)?;
-        }
-        main.env.insert(name.to_owned(), value.to_owned());
+fn set_changed<T: Clone + Default + PartialEq>(setting: &mut Option<T>, old: &T, new: &T) {
+    if new != old {
+        *setting = given(new);
     }
-    Ok(())
+}
+
+/// Refuses the templates that Swarm would fill in.
+pub fn refuse_templates(old: &ContainerSpec, new: &ContainerSpec) -> Result<()> {
+    for (name, value) in new.env.iter().filter(|entry| !old.env.contains(entry)).filter_map(|entry| entry.split_once('=')) {
+        refuse_template(&format!("the variable {name}"), value)?;
+    }
+    for mount in new.mounts.iter().filter(|mount| !old.mounts.contains(mount)) {
+        refuse_template("the source of a mount", &mount.source)?;
+    }
+    refuse_template("the host name", &new.hostname)
 }
 
 pub fn refuse_template(what: &str, text: &str) -> Result<()> {
@@ -105,7 +111,8 @@ fn set_process(main: &mut ContainerTemplate, old: &ContainerSpec, new: &Containe
     if !matches!(new.isolation.as_str(), "" | "default") {
         return Err(invalid_choice("Isolation", &new.isolation, "default"));
     }
-    (main.workdir, main.user) = (given(&new.dir), given(&new.user));
+    set_changed(&mut main.workdir, &old.dir, &new.dir);
+    set_changed(&mut main.user, &old.user, &new.user);
     (main.terminal, main.stdin, main.read_only) = (new.tty, new.open_stdin, new.read_only);
     let (rights, tuning) = (&mut main.rights, &mut main.tuning);
     if (&new.cap_add, &new.cap_drop) != (&old.cap_add, &old.cap_drop) {
@@ -115,7 +122,9 @@ fn set_process(main: &mut ContainerTemplate, old: &ContainerSpec, new: &Containe
     rights.groups.clone_from(&new.groups);
     rights.unfiltered = new.privileges.seccomp.mode == "unconfined";
     rights.new_privileges &= !new.privileges.no_new_privileges;
-    (tuning.init, tuning.stop_signal, tuning.oom_score) = (new.init, given(&new.stop_signal), given(&new.oom_score));
+    tuning.init = new.init;
+    set_changed(&mut tuning.stop_signal, &old.stop_signal, &new.stop_signal);
+    set_changed(&mut tuning.oom_score, &old.oom_score, &new.oom_score);
     tuning.sysctls.clone_from(&new.sysctls);
     let ulimit = |one: &spec::Ulimit| Ulimit { soft: one.soft.try_into().ok(), hard: one.hard.try_into().ok() };
     tuning.ulimits = new.ulimits.iter().map(|one| (one.name.clone(), ulimit(one))).collect_map();
@@ -133,51 +142,81 @@ fn describe_health(main: &ContainerTemplate) -> Healthcheck {
             retries: pace.retries.unwrap_or_default(),
             start_period: set(pace.start_period),
             start_interval: set(pace.start_interval),
+            ..Healthcheck::default()
         };
     };
     serde_json::from_value(health::to_json(check)).ok().filter(|own: &Healthcheck| !own.test.is_empty()).unwrap_or_default()
 }
 
-fn describe_mounts(main: &ContainerTemplate) -> Vec<spec::Mount> {
-    let plain = |kind: &str, target: &String| spec::Mount { kind: kind.into(), target: target.clone(), ..Default::default() };
-    let named = main.mounts.iter().map(|own| {
-        let mut mount = plain(if own.source.starts_with('/') { "bind" } else { "volume" }, &own.target);
-        (mount.source, mount.read_only, mount.bind.create) = (own.source.clone(), own.read_only, own.create);
-        (mount.volume.no_copy, mount.volume.subpath) = (own.no_copy, own.subpath.clone().unwrap_or_default());
-        mount
-    });
-    let anonymous = main.volumes.iter().map(|target| plain("volume", target));
-    named.chain(anonymous).chain(main.tuning.tmpfs.keys().map(|target| plain("tmpfs", target))).collect()
+/// Returns a mount as a spec has it.
+pub fn describe_mount(own: MountKind) -> spec::Mount {
+    let plain = |kind: &str, target: String| spec::Mount { kind: kind.into(), target, ..Default::default() };
+    match own {
+        MountKind::Mount(own) => {
+            let mut mount = plain(if own.source.starts_with('/') { "bind" } else { "volume" }, own.target);
+            (mount.source, mount.read_only, mount.bind.create) = (own.source, own.read_only, own.create);
+            (mount.volume.no_copy, mount.volume.subpath) = (own.no_copy, own.subpath.unwrap_or_default());
+            mount
+        }
+        MountKind::Anonymous(target) => plain("volume", target),
+        MountKind::Tmpfs(target, options) => {
+            let mut mount = plain("tmpfs", target);
+            mount.tmpfs.options.push(vec![options]);
+            mount
+        }
+    }
 }
 
-fn add_mount(main: &mut ContainerTemplate, mount: &spec::Mount) -> Result<()> {
-    refuse_template("the source of a mount", &mount.source)?;
-    let mount = spec::Mount { kind: given(&mount.kind).unwrap_or("bind".to_owned()), ..mount.clone() };
-    let request = serde_json::from_value::<MountRequest>(json!(mount));
-    match request.map_err(|_| Error::usage("the size of a mount cannot be negative"))?.to_mount()? {
-        MountKind::Tmpfs(target, _) if main.tuning.tmpfs.contains_key(&target) => {}
-        added => added.add_to(main),
+fn describe_mounts(main: &ContainerTemplate) -> Vec<spec::Mount> {
+    let named = main.mounts.iter().cloned().map(MountKind::Mount).chain(main.volumes.iter().cloned().map(MountKind::Anonymous));
+    let tmpfs = |target: &String| spec::Mount { kind: "tmpfs".into(), target: target.clone(), ..Default::default() };
+    named.map(describe_mount).chain(main.tuning.tmpfs.keys().map(tmpfs)).collect()
+}
+
+/// Replaces the mounts. One that stays keeps the options that a spec does not show.
+fn set_mounts(main: &mut ContainerTemplate, old: &[spec::Mount], new: &[spec::Mount]) -> Result<()> {
+    let (mounts, mut tmpfs) = (std::mem::take(&mut main.mounts), std::mem::take(&mut main.tuning.tmpfs));
+    main.volumes.clear();
+    for mount in new {
+        let named = mounts.iter().find(|own| own.target == mount.target).cloned().map(MountKind::Mount);
+        let before =
+            named.or_else(|| tmpfs.remove_entry(&mount.target).map(|(target, options)| MountKind::Tmpfs(target, options)));
+        before.filter(|_| old.contains(mount)).map_or_else(|| parse_mount(mount), Ok)?.add_to(main);
     }
     Ok(())
 }
 
-fn describe_limits(limits: &Limits) -> Resources {
+fn parse_mount(mount: &spec::Mount) -> Result<MountKind> {
+    let mount = spec::Mount { kind: given(&mount.kind).unwrap_or("bind".to_owned()), ..mount.clone() };
+    let request = serde_json::from_value::<MountRequest>(json!(mount));
+    request.map_err(|_| Error::usage("the size of a mount cannot be negative"))?.to_mount()
+}
+
+fn describe_limits(limits: &Limits, origin: Origin) -> Resources {
     let amounts = |cpu: Cpu, memory: Bytes, pids: Option<u32>| Amounts {
-        nano_cpus: i64::from(cpu.0) * i64::from(NANOS_PER_CPU_UNIT),
+        nano_cpus: nano_cpus(cpu),
         memory: signed(memory.0),
         pids: pids.unwrap_or_default().cast_signed(),
     };
     let memory = limits.memory.unwrap_or_default();
+    let reservations = match origin {
+        Origin::Api(_) => amounts(limits.reserved_cpu(), limits.reserved_memory(), None),
+        Origin::Flags => Amounts {
+            nano_cpus: limits.cpu_reservation.map_or(WHOLE_LIMIT, nano_cpus),
+            memory: limits.memory_reservation.map_or(WHOLE_LIMIT, |size| signed(size.0)),
+            pids: 0,
+        },
+    };
     Resources {
         limits: amounts(limits.cpu.unwrap_or_default(), memory, limits.pids),
-        reservations: amounts(limits.reserved_cpu(), limits.reserved_memory(), None),
+        reservations,
         // Older clients would drop these two when they send the spec back.
         swap: None,
         swappiness: None,
     }
 }
 
-fn set_limits(limits: &mut Limits, resources: &Resources) {
+fn set_limits(limits: &mut Limits, resources: &Resources, origin: Origin) {
     let positive = |number: i64| u64::try_from(number).ok().filter(|number| *number > 0);
     let cores =
         |nanos| positive(nanos).map(|nanos| Cpu(nanos.div_ceil(NANOS_PER_CPU_UNIT.into()).try_into().unwrap_or(u32::MAX)));
@@ -185,8 +224,9 @@ fn set_limits(limits: &mut Limits, resources: &Resources) {
     (limits.cpu, limits.memory) = (cores(most.nano_cpus), positive(most.memory).map(Bytes));
     limits.pids = most.pids.try_into().ok().filter(|pids| *pids > 0);
     // In Swarm a limit reserves nothing, whereas Roost would reserve all of it by default.
-    limits.cpu_reservation = cores(least.nano_cpus).or(limits.cpu.map(|_| Cpu(0)));
-    limits.memory_reservation = positive(least.memory).map(Bytes).or(limits.memory.map(|_| Bytes(0)));
+    let is_set = |amount: i64| origin.is_api() || amount != WHOLE_LIMIT;
+    limits.cpu_reservation = cores(least.nano_cpus).or(limits.cpu.and(is_set(least.nano_cpus).then_some(Cpu(0))));
+    limits.memory_reservation = positive(least.memory).map(Bytes).or(limits.memory.and(is_set(least.memory).then_some(Bytes(0))));
     let total = |swap: u64| Swap::Total(Bytes(swap.saturating_add(limits.memory.unwrap_or_default().0)));
     limits.swap = resources.swap.map(|swap| swap.try_into().map_or(Swap::Unlimited, total)).or(limits.memory.and(limits.swap));
     limits.swappiness = resources.swappiness.map_or(limits.swappiness, |percent| percent.try_into().ok());
@@ -213,10 +253,13 @@ fn set_log(logging: &mut Logging, driver: &mut Driver) -> Result<Vec<String>> {
     let count = options.len();
     options.retain(|key, _| key == "max-size" || key == "max-file" || (key == "tag" && name == "journald"));
     let files = options.get("max-file").map(|text| text.parse().map_err(|_| invalid_choice("max-file", text, "a number")));
+    // The size in a spec is rounded, so one that the client has left as it is stays exact.
+    let current = logging.file_size;
+    let size = |text: &String| current.filter(|size| size.to_string() == *text).map_or_else(|| text.parse::<Bytes>(), Ok);
     *logging = Logging {
         off: name == "none",
         journald: name == "journald",
-        file_size: options.get("max-size").filter(|text| *text != "-1").map(|text| text.parse()).transpose()?,
+        file_size: options.get("max-size").filter(|text| *text != "-1").map(size).transpose()?,
         files: files.transpose()?,
         tag: options.get("tag").cloned(),
     };

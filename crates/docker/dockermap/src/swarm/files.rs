@@ -1,7 +1,7 @@
 //! Secrets and configs, and the files by which a service receives them.
 
 use super::{
-    FileSpec, container, invalid_choice, keys, labels,
+    FileSpec, Origin, container, invalid_choice, keys, labels,
     spec::{ContainerSpec, FileReference, FileTarget, Labels},
 };
 use api::{
@@ -76,15 +76,20 @@ pub(super) fn describe_references(main: &ContainerTemplate, known: &[ObjectMeta]
 }
 
 /// Replaces the container's secrets and configs. Their order does not count, because Docker's client shuffles it.
-pub(super) fn project(main: &mut ContainerTemplate, spec: &ContainerSpec, known: &[ObjectMeta]) -> Result<()> {
+pub(super) fn project(main: &mut ContainerTemplate, spec: &ContainerSpec, origin: Origin) -> Result<()> {
     let secrets = spec.secrets.iter().map(|one| (Kind::Secret, &one.secret_id, &one.secret_name, &one.file));
     let configs = spec.configs.iter().map(|one| (Kind::Config, &one.config_id, &one.config_name, &one.file));
     let number = |text: &str| format!("0{text}").parse().map_err(|_| invalid_choice("UID or GID", text, "a number"));
     main.files.retain(|file| file.from.resource().is_none());
     for (kind, id, name, file) in secrets.chain(configs) {
-        let found = known.iter().find(|one| one.kind == ObjectKind::Other(kind) && keys(one).0 == *id);
-        let found = found.ok_or_else(|| Error::not_found(format!("{} not found: {name}", kind.as_str())))?;
-        let name = Name::parse(kind.as_str(), &found.name)?;
+        let name = match origin {
+            Origin::Api(references) => {
+                let found = references.files.iter().find(|one| one.kind == ObjectKind::Other(kind) && keys(one).0 == *id);
+                let found = found.ok_or_else(|| Error::not_found(format!("{} not found: {name}", kind.as_str())))?;
+                Name::parse(kind.as_str(), &found.name)?
+            }
+            Origin::Flags => Name::parse(kind.as_str(), name)?,
+        };
         main.files.push(ProjectedFile {
             path: if file.name.starts_with('/') { file.name.clone() } else { [directory(kind), &file.name].concat() },
             from: if kind == Kind::Secret { Source::Secret(name) } else { Source::Config(name) },

@@ -1,9 +1,10 @@
 //! Converts between a service's spec and a job's definition.
 //!
-//! A change applies only what differs from the spec that the client has read. The job thereby keeps what Docker cannot express.
+//! This is the only conversion: Docker's clients send a spec, and the flags of `roost service` edit one. A change applies only
+//! what differs from the spec that the client has read. The job thereby keeps what Docker cannot express.
 
 use super::{
-    References, ServiceSpec, container, files, given, invalid_choice, networks, placement,
+    Origin, References, ServiceSpec, container, files, given, invalid_choice, networks, placement,
     spec::{Labels, Mode, Replicated, ReplicatedJob, RestartPolicy, TaskSpec, UpdateConfig, nanos, span},
     values::restart_policy,
 };
@@ -12,17 +13,39 @@ use api::{
     Error, Name, Result, Span,
     spec::{
         ContainerTemplate, ImageRef, JobDefinition, JobSpec, PodTemplate, Portion, Restart, Strategy, TaskRules, UpdateRules,
-        default_grace,
+        default_grace, default_healthy,
     },
 };
 
 /// Swarm's default for the time in which a new task must not fail.
 const MONITOR_TIME: Span = Span::seconds(5);
 
-/// Returns the definition that a new service starts from.
-pub fn blank(service: &str) -> Result<JobDefinition> {
+fn plain() -> Result<JobDefinition> {
     let main = ContainerTemplate::new(Name::parse("container", "main")?, ImageRef::default());
-    let mut job = JobDefinition::new(PodTemplate::new(ContainerTemplate { restart: Restart::Always, ..main }));
+    Ok(JobDefinition::new(PodTemplate::new(ContainerTemplate { restart: Restart::Always, ..main })))
+}
+
+/// Returns the job for the spec that `edit` fills in from flags, and warnings.
+pub fn create_from_flags(edit: &dyn Fn(&mut ServiceSpec) -> Result<()>) -> Result<(JobDefinition, Vec<String>)> {
+    update_from_flags(plain()?, "", edit)
+}
+
+/// Lets `edit` change the spec of the job `name` from flags. Returns the job with those changes, and warnings.
+pub fn update_from_flags(
+    mut job: JobDefinition,
+    name: &str,
+    edit: &dyn Fn(&mut ServiceSpec) -> Result<()>,
+) -> Result<(JobDefinition, Vec<String>)> {
+    let old = ServiceSpec { name: name.to_owned(), ..describe_for(&job, Origin::Flags) };
+    let mut new = old.clone();
+    edit(&mut new)?;
+    let warnings = change(&mut job, &old, &mut new, Origin::Flags)?;
+    Ok((job, warnings))
+}
+
+/// Returns the definition that a new service of a Docker client starts from.
+pub fn blank(service: &str) -> Result<JobDefinition> {
+    let mut job = plain()?;
     job.template.labels.insert(SERVICE_LABEL.to_owned(), service.to_owned());
     (job.placement.strategy, job.update.monitor) = (Strategy::Spread, Some(MONITOR_TIME));
     Ok(job)
@@ -30,22 +53,33 @@ pub fn blank(service: &str) -> Result<JobDefinition> {
 
 /// Returns the spec of a job, without its name and labels.
 pub fn describe(job: &JobDefinition, references: &References) -> ServiceSpec {
+    describe_for(job, Origin::Api(references))
+}
+
+fn describe_for(job: &JobDefinition, origin: Origin) -> ServiceSpec {
     let template = &job.template;
     let Some(main) = template.containers.first() else { return ServiceSpec::default() };
     let mut task = TaskSpec {
         restart: describe_restart(job, main),
-        placement: placement::describe(&job.placement),
-        networks: networks::describe(template, &references.networks),
+        placement: placement::describe(&job.placement, origin),
         force_update: Some(0),
         runtime: "container".to_owned(),
-        ..container::describe(main)
+        ..container::describe(main, origin)
     };
     task.container.labels.clone_from(&template.labels);
     task.container.labels.remove(SERVICE_LABEL);
     task.container.stop_grace = (template.stop_grace != default_grace()).then(|| nanos(template.stop_grace));
     networks::describe_naming(&template.naming, &mut task.container);
-    files::describe_references(main, &references.files, &mut task.container);
-    let mut spec = ServiceSpec { task, mode: describe_mode(job), update: Some(describe_update(job)), ..ServiceSpec::default() };
+    let mut update = describe_update(job);
+    if let Origin::Api(references) = origin {
+        task.networks = networks::describe(template, &references.networks);
+        files::describe_references(main, &references.files, &mut task.container);
+    } else {
+        files::describe_references(main, &[], &mut task.container);
+        // A flag that names the size in force still replaces the default, which depends on the count.
+        update.parallelism = None;
+    }
+    let mut spec = ServiceSpec { task, mode: describe_mode(job), update: Some(update), ..ServiceSpec::default() };
     spec.endpoint.mode.push_str("vip");
     spec.endpoint.ports = networks::describe_ports(template);
     spec
@@ -75,58 +109,71 @@ fn normalise(spec: &mut ServiceSpec, references: &References) -> Result<()> {
     Ok(())
 }
 
-/// Applies the differences between two specs to a job, and returns warnings. `new` becomes the spec that clients read back.
+/// Applies a Docker client's spec to a job, and returns warnings. `new` becomes the spec that clients read back.
 pub fn apply(job: &mut JobDefinition, old: &ServiceSpec, new: &mut ServiceSpec, references: &References) -> Result<Vec<String>> {
     normalise(new, references)?;
     // Docker's client adds a missing tag to every update, which must not replace the instances.
     if new.task.container.image.strip_suffix(":latest") == Some(&old.task.container.image) {
         new.task.container.image.clone_from(&old.task.container.image);
     }
+    container::refuse_templates(&old.task.container, &new.task.container)?;
+    let mut all = change(job, old, new, Origin::Api(references))?;
+    if old.name.is_empty() || new.task.networks != old.task.networks {
+        networks::set_scope(&mut job.template, new)?;
+    }
+    all.extend(warnings(job, new));
+    Ok(all)
+}
+
+/// Applies the differences between two specs to a job, and returns warnings. The job is new if `old` has no name.
+fn change(job: &mut JobDefinition, old: &ServiceSpec, new: &mut ServiceSpec, origin: Origin) -> Result<Vec<String>> {
     let is_new = old.name.is_empty();
     if is_new || new.mode != old.mode {
-        set_mode(job, &new.mode, is_new)?;
+        set_mode(job, &new.mode, is_new, origin)?;
     }
     if is_new || new.task.restart != old.task.restart {
-        set_restart(job, &new.task.restart)?;
+        set_restart(job, &new.task.restart, is_new, origin)?;
     }
     if new.update != old.update {
-        set_update(&mut job.update, old.update.as_ref(), new.update.as_ref())?;
+        set_update(&mut job.update, old.update.as_ref(), new.update.as_ref(), origin)?;
     }
     let (before, wanted) = (&old.task.placement, &new.task.placement);
     job.placement.per_server = given(&wanted.max_replicas);
     if wanted.constraints != before.constraints {
-        placement::constrain(&mut job.placement, &wanted.constraints, &references.servers)?;
+        placement::constrain(&mut job.placement, &wanted.constraints, origin)?;
     }
     if wanted.preferences != before.preferences {
         placement::prefer(&mut job.placement, &wanted.preferences, &new.name);
         job.template.labels.insert(SERVICE_LABEL.to_owned(), new.name.clone());
     }
-    apply_to_pod(&mut job.template, old, new, references)?;
+    apply_to_pod(&mut job.template, old, new, origin)?;
     let main = job.template.containers.first_mut().ok_or_else(|| Error::usage("the job has no container"))?;
     let (before, wanted) = (&old.task.container, &new.task.container);
     if (&wanted.secrets, &wanted.configs) != (&before.secrets, &before.configs) {
-        files::project(main, wanted, &references.files)?;
+        files::project(main, wanted, origin)?;
     }
-    let mut all = container::apply(main, &old.task, &mut new.task)?;
-    all.extend(warnings(job, new));
-    Ok(all)
+    container::apply(main, &old.task, &mut new.task, origin)
 }
 
-fn apply_to_pod(template: &mut PodTemplate, old: &ServiceSpec, new: &ServiceSpec, references: &References) -> Result<()> {
-    let container = &new.task.container;
+fn apply_to_pod(template: &mut PodTemplate, old: &ServiceSpec, new: &ServiceSpec, origin: Origin) -> Result<()> {
+    let (before, container) = (&old.task.container, &new.task.container);
     let own = template.labels.remove_entry(SERVICE_LABEL);
     template.labels.clone_from(&container.labels);
     template.labels.extend(own);
     template.stop_grace = container.stop_grace.map_or(default_grace(), |nanos| span(nanos).unwrap_or_default());
-    networks::set_naming(&mut template.naming, container)?;
+    if let Some(start) = container.health.timing.start_period.filter(|_| old.name.is_empty()) {
+        template.healthy_deadline = Span(start.0.saturating_add(default_healthy().0));
+    }
+    if (&container.hostname, &container.hosts, &container.dns) != (&before.hostname, &before.hosts, &before.dns) {
+        networks::set_naming(&mut template.naming, container)?;
+    }
     if new.endpoint.ports != old.endpoint.ports {
-        networks::publish(template, &new.endpoint.ports)?;
+        networks::publish(template, &new.endpoint.ports, origin)?;
     }
-    if old.name.is_empty() || new.task.networks != old.task.networks {
-        networks::set_scope(template, new)?;
-    }
-    if new.task.networks != old.task.networks || new.endpoint.ports.is_empty() != old.endpoint.ports.is_empty() {
-        networks::join(template, &new.task.networks, &references.networks)?;
+    // The flags of an update do not name networks, so the job keeps its own.
+    let changes_ingress = origin.is_api() && new.endpoint.ports.is_empty() != old.endpoint.ports.is_empty();
+    if changes_ingress || new.task.networks != old.task.networks {
+        networks::join(template, &new.task.networks, origin)?;
     }
     Ok(())
 }
@@ -161,7 +208,7 @@ pub fn describe_mode(job: &JobDefinition) -> Mode {
     mode
 }
 
-fn set_mode(job: &mut JobDefinition, mode: &Mode, is_new: bool) -> Result<()> {
+fn set_mode(job: &mut JobDefinition, mode: &Mode, is_new: bool, origin: Origin) -> Result<()> {
     let before = (job.placement.global, job.settings().is_task());
     let (count, is_task) = match (&mode.replicated, &mode.global, &mode.replicated_job, &mode.global_job) {
         (own, None, None, None) => (Some(own.as_ref().and_then(|own| own.replicas).unwrap_or(1)), false),
@@ -175,8 +222,9 @@ fn set_mode(job: &mut JobDefinition, mode: &Mode, is_new: bool) -> Result<()> {
     }
     (job.count, job.placement.global, job.stopped) = (count, count.is_none(), false);
     if is_task {
-        let task = job.task.get_or_insert(TaskRules { keep_instances: is_new, ..TaskRules::default() });
-        task.parallelism = mode.replicated_job.as_ref().map(|own| own.concurrent.unwrap_or(1).max(1));
+        let task = job.task.get_or_insert(TaskRules { keep_instances: is_new && origin.is_api(), ..TaskRules::default() });
+        let replicated = mode.replicated_job.as_ref().map(|own| own.concurrent.unwrap_or(1).max(1));
+        task.parallelism = if origin.is_api() { replicated } else { mode.concurrent };
     }
     Ok(())
 }
@@ -192,15 +240,25 @@ pub fn describe_restart(job: &JobDefinition, main: &ContainerTemplate) -> Restar
     RestartPolicy { condition: condition.to_owned(), delay, max_attempts, window: None }
 }
 
-fn set_restart(job: &mut JobDefinition, policy: &RestartPolicy) -> Result<()> {
+fn set_restart(job: &mut JobDefinition, policy: &RestartPolicy, is_new: bool, origin: Origin) -> Result<()> {
     let condition = if policy.condition.is_empty() { "any" } else { policy.condition.as_str() };
     let invalid = || invalid_choice("RestartPolicy.Condition", condition, "any, on-failure or none");
     let mut restart = restart_policy(condition).ok_or_else(invalid)?;
-    let (attempts, pause) = (policy.max_attempts.filter(|most| *most > 0), policy.delay.and_then(span));
+    // In a spec of Docker's, zero attempts mean that there is no limit.
+    let (attempts, pause) = (policy.max_attempts.filter(|most| *most > 0 || !origin.is_api()), policy.delay.and_then(span));
+    // In flags, the condition also decides whether the job is a task.
+    match (origin, restart) {
+        (Origin::Flags, Restart::No) if job.task.is_none() => job.task = Some(TaskRules::default()),
+        (Origin::Flags, Restart::Always) if job.schedule.is_some() => {
+            return Err(Error::usage("a scheduled job runs to completion: leave out --restart-condition any"));
+        }
+        (Origin::Flags, Restart::Always) if !is_new => job.task = None,
+        _ => {}
+    }
     if let Some(task) = &mut job.task {
         task.retries = if restart == Restart::No { 0 } else { attempts.unwrap_or(TaskRules::UNLIMITED) };
         (task.retry_pause, restart) = (pause, Restart::No);
-    } else {
+    } else if origin.is_api() {
         job.template.restart_pause = pause;
         // Only a persistent instance stays down after a failure. The instances of `roost compose` are always persistent.
         let may_end = restart == Restart::No || (restart == Restart::OnFailure && attempts.is_some());
@@ -227,9 +285,16 @@ pub fn describe_update(job: &JobDefinition) -> UpdateConfig {
     }
 }
 
-fn set_update(rules: &mut UpdateRules, old: Option<&UpdateConfig>, new: Option<&UpdateConfig>) -> Result<()> {
+fn set_update(rules: &mut UpdateRules, old: Option<&UpdateConfig>, new: Option<&UpdateConfig>, origin: Origin) -> Result<()> {
     let config = new.cloned().unwrap_or_default();
-    (rules.interval, rules.monitor) = (span(config.delay).unwrap_or_default(), span(config.monitor).or(Some(MONITOR_TIME)));
+    let size = new.map(|new| new.parallelism.filter(|size| *size > 0).unwrap_or(JobSpec::COUNT_MAX));
+    rules.interval = span(config.delay).unwrap_or_default();
+    // The flags have no choice of order or failure action, and the time to monitor holds for one update.
+    if !origin.is_api() {
+        rules.parallel = config.parallelism.and(size).or(rules.parallel);
+        return Ok(());
+    }
+    rules.monitor = span(config.monitor).or(Some(MONITOR_TIME));
     rules.no_rollback = match config.failure_action.as_str() {
         "" | "pause" | "rollback" => false,
         "continue" => true,
@@ -238,7 +303,6 @@ fn set_update(rules: &mut UpdateRules, old: Option<&UpdateConfig>, new: Option<&
     if old.zip(new).is_some_and(|(old, new)| (old.parallelism, &old.order) == (new.parallelism, &new.order)) {
         return Ok(());
     }
-    let size = new.map(|new| new.parallelism.filter(|size| *size > 0).unwrap_or(JobSpec::COUNT_MAX));
     (rules.surge, rules.recreate) = (None, false);
     (rules.parallel, rules.unavailable) = match config.order.as_str() {
         "" | "start-first" => (size, None),

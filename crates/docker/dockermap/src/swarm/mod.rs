@@ -8,13 +8,16 @@ mod networks;
 pub mod node;
 mod placement;
 mod service;
-mod spec;
+pub mod spec;
 mod spelling;
 pub mod task;
 #[cfg(test)]
 mod tests;
 pub mod values;
 
+pub use container::describe_mount;
+pub use job::{create_from_flags, update_from_flags};
+pub use networks::describe_port;
 pub use service::{Change, Service};
 pub use spec::{FileSpec, NodeSpec, ServiceSpec};
 pub use task::task_labels;
@@ -22,6 +25,21 @@ pub use task::task_labels;
 use crate::{identifier, network::Directory, time};
 use api::{Name, Timestamp, object::ObjectMeta};
 use serde_json::{Value, json};
+
+/// Where a spec comes from. The two clients have released differences, and each is a test of this value.
+#[derive(Clone, Copy)]
+pub enum Origin<'a> {
+    /// A client of the Docker Engine API, which refers to objects by their ids.
+    Api(&'a References),
+    /// The flags of `roost service`, which refer to objects by Roost's names.
+    Flags,
+}
+
+impl Origin<'_> {
+    const fn is_api(self) -> bool {
+        matches!(self, Self::Api(_))
+    }
+}
 
 /// The objects that a service's spec refers to.
 pub struct References {

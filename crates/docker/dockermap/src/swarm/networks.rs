@@ -1,14 +1,12 @@
 //! Converts a service's networks, names and published ports.
 
 use super::{
-    ServiceSpec,
-    container::refuse_template,
-    given, invalid_choice,
-    spec::{ContainerSpec, DnsConfig, NetworkAttachment, Port},
+    Origin, ServiceSpec, given, invalid_choice,
+    spec::{ContainerSpec, DnsConfig, NetworkAttachment, Port, host_line},
 };
 use crate::{identifier, network::Directory};
 use api::{
-    Error, Result,
+    Error, Name, Result,
     spec::{Attachment, DnsOptions, NetworkMode, PodTemplate, Protocol, PublishedPort, StackScope, normalize_ports},
 };
 use std::collections::BTreeSet;
@@ -41,20 +39,24 @@ pub fn describe(template: &PodTemplate, directory: &Directory) -> Vec<NetworkAtt
 }
 
 /// Sets the pod's networks. A pod that publishes ports also joins the default network, as Swarm's tasks join `ingress`.
-pub fn join(template: &mut PodTemplate, wanted: &[NetworkAttachment], directory: &Directory) -> Result<()> {
+pub fn join(template: &mut PodTemplate, wanted: &[NetworkAttachment], origin: Origin) -> Result<()> {
     let before = std::mem::take(&mut template.attachments);
+    let alias = |text: &String| if origin.is_api() { identifier::to_name("host", text) } else { Name::parse("alias", text) };
     template.network =
         if wanted.is_empty() || !template.publish.is_empty() { NetworkMode::Cluster } else { NetworkMode::Attached };
     for one in wanted {
-        let network = directory.find(&one.target)?;
-        match network.name.as_str() {
+        let (name, network) = match origin {
+            Origin::Api(references) => references.networks.find(&one.target).map(|own| (&own.name, own.roost_name.clone()))?,
+            Origin::Flags => (&one.target, Name::parse("network", &one.target)?),
+        };
+        match name.as_str() {
             "host" => template.network = NetworkMode::Host,
             "none" => template.network = NetworkMode::None,
             "bridge" => template.network = NetworkMode::Cluster,
             _ => template.attachments.push(Attachment {
-                network: network.roost_name.clone(),
-                address: before.iter().find(|old| old.network == network.roost_name).and_then(|old| old.address),
-                aliases: one.aliases.iter().map(|alias| identifier::to_name("host", alias)).collect::<Result<_>>()?,
+                address: one.address.or(before.iter().find(|old| old.network == network).and_then(|old| old.address)),
+                aliases: one.aliases.iter().map(alias).collect::<Result<_>>()?,
+                network,
             }),
         }
     }
@@ -76,13 +78,11 @@ pub fn set_scope(template: &mut PodTemplate, spec: &ServiceSpec) -> Result<()> {
 
 pub fn describe_naming(naming: &DnsOptions, spec: &mut ContainerSpec) {
     let DnsOptions { hostname, hosts, servers, search, options, aliases: _ } = naming.clone();
-    let address = |own: Option<std::net::IpAddr>| own.map_or("host-gateway".to_owned(), |address| address.to_string());
-    spec.hosts = hosts.iter().map(|entry| format!("{} {}", address(entry.address), entry.name)).collect();
+    spec.hosts = hosts.iter().map(host_line).collect();
     (spec.hostname, spec.dns) = (hostname.unwrap_or_default(), DnsConfig { servers, search, options });
 }
 
 pub fn set_naming(naming: &mut DnsOptions, spec: &ContainerSpec) -> Result<()> {
-    refuse_template("the host name", &spec.hostname)?;
     let DnsConfig { servers, search, options } = spec.dns.clone();
     let mut hosts = Vec::new();
     for line in &spec.hosts {
@@ -100,29 +100,23 @@ pub fn set_naming(naming: &mut DnsOptions, spec: &ContainerSpec) -> Result<()> {
 }
 
 fn single_ports(template: &PodTemplate) -> impl Iterator<Item = PublishedPort> {
-    let at = |range: &PublishedPort, offset| PublishedPort {
-        host: if range.host == 0 { 0 } else { range.host.saturating_add(offset) },
-        container: range.container.saturating_add(offset),
-        count: 1,
-        ..*range
-    };
-    template.publish.iter().flat_map(move |range| (0..range.count).map(move |offset| at(range, offset)))
+    template.publish.iter().copied().flat_map(PublishedPort::singles)
+}
+
+/// Returns a single port as a spec has it.
+pub fn describe_port(port: PublishedPort, mode: &str) -> Port {
+    let (protocol, mode) = (port.protocol.as_str().to_owned(), mode.to_owned());
+    Port { name: String::new(), protocol, target: port.container, published: port.host, mode, address: port.address }
 }
 
 pub fn describe_ports(template: &PodTemplate) -> Vec<Port> {
-    let describe = |port: PublishedPort| Port {
-        name: String::new(),
-        protocol: port.protocol.as_str().to_owned(),
-        target: port.container,
-        published: port.host,
-        mode: if template.publish_locally { "host" } else { "ingress" }.to_owned(),
-    };
-    single_ports(template).map(describe).collect()
+    let mode = if template.publish_locally { "host" } else { "ingress" };
+    single_ports(template).map(|port| describe_port(port, mode)).collect()
 }
 
-/// Sets the published ports. A port that stays keeps the address that it is limited to.
-pub fn publish(template: &mut PodTemplate, ports: &[Port]) -> Result<()> {
-    let mut all = BTreeSet::new();
+/// Sets the published ports. Docker's clients cannot name an address, so a port that stays keeps the one that it is limited to.
+pub fn publish(template: &mut PodTemplate, ports: &[Port], origin: Origin) -> Result<()> {
+    let mut all = Vec::new();
     for port in ports {
         let protocol = match (port.protocol.as_str(), port.mode.as_str()) {
             ("tcp", "ingress" | "host") => Protocol::Tcp,
@@ -130,11 +124,14 @@ pub fn publish(template: &mut PodTemplate, ports: &[Port]) -> Result<()> {
             _ => return Err(Error::usage("a published port needs the protocol tcp or udp, and the mode ingress or host")),
         };
         let covers = |old: &&PublishedPort| port.published.checked_sub(old.host).is_some_and(|offset| offset < old.count);
-        let address = template.publish.iter().filter(covers).find(|old| old.protocol == protocol).and_then(|old| old.address);
-        all.insert((protocol, PublishedPort { host: port.published, container: port.target, count: 1, protocol, address }));
+        let kept = template.publish.iter().filter(covers).find(|old| old.protocol == protocol).and_then(|old| old.address);
+        let address = if origin.is_api() { kept } else { port.address };
+        all.push(PublishedPort { host: port.published, container: port.target, count: 1, protocol, address });
     }
-    if all != single_ports(template).map(|port| (port.protocol, port)).collect() {
-        template.publish = normalize_ports(all.into_iter().map(|(_, port)| port).collect());
+    let sorted = BTreeSet::from_iter(all.iter().map(|port| (port.protocol, *port)));
+    if sorted != single_ports(template).map(|port| (port.protocol, port)).collect() {
+        template.publish =
+            normalize_ports(if origin.is_api() { sorted.into_iter().map(|(_, port)| port).collect() } else { all });
     }
     template.publish_locally = !ports.is_empty() && ports.iter().all(|port| port.mode == "host");
     Ok(())

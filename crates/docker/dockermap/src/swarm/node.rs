@@ -1,6 +1,6 @@
 //! Nodes, which are servers, and the swarm, which is the cluster.
 
-use super::{NodeSpec, container::NANOS_PER_CPU_UNIT, given, invalid_choice, with_header};
+use super::{NodeSpec, given, invalid_choice, spec::nano_cpus, with_header};
 use crate::{identifier, time};
 use api::{
     Name, Result,
@@ -42,7 +42,7 @@ pub fn to_json(view: &ServerView, leader: Option<&Name>) -> Option<Value> {
         "Description": {
             "Hostname": server.name,
             "Platform": { "Architecture": facts.arch, "OS": "linux" },
-            "Resources": { "NanoCPUs": u64::from(facts.cpu.0) * u64::from(NANOS_PER_CPU_UNIT), "MemoryBytes": facts.memory.0 },
+            "Resources": { "NanoCPUs": nano_cpus(facts.cpu), "MemoryBytes": facts.memory.0 },
             "Engine": { "EngineVersion": facts.version, "Plugins": [] },
             "TLSInfo": {},
         },

@@ -1,7 +1,7 @@
 //! Converts between Swarm's constraints and preferences, and a job's placement rules.
 
 use super::{
-    given, invalid_choice,
+    Origin, given, invalid_choice,
     spec::{Placement, Preference, Spread},
     values::{Constraint, label_key},
 };
@@ -37,19 +37,19 @@ fn to_constraint(LabelRequirement { key, operator, values }: &LabelRequirement) 
     }
 }
 
-/// Returns the requirements that all alternative selectors have, and that Swarm can express.
-fn common_requirements(selectors: &[LabelSelector]) -> Vec<LabelRequirement> {
+/// Returns the requirements that all alternative selectors have, and that the client can express.
+fn common_requirements(selectors: &[LabelSelector], origin: Origin) -> Vec<LabelRequirement> {
     let is_common = |one: &&LabelRequirement| selectors.iter().all(|selector| selector.0.contains(one));
     let first = selectors.iter().take(1).flat_map(|selector| &selector.0);
-    first.filter(is_common).filter(|one| to_constraint(one).is_some()).cloned().collect()
+    first.filter(is_common).filter(|one| origin.is_api() && to_constraint(one).is_some()).cloned().collect()
 }
 
-pub fn describe(rules: &PlacementRules) -> Placement {
+pub fn describe(rules: &PlacementRules, origin: Origin) -> Placement {
     let mut constraints = Vec::from_iter(rules.require.iter().map(|(key, value)| format!("node.labels.{key}=={value}")));
-    if let [server] = rules.servers.as_slice() {
-        constraints.push(format!("node.hostname=={server}"));
+    if rules.servers.len() == 1 || !origin.is_api() {
+        constraints.extend(rules.servers.iter().map(|server| format!("node.hostname=={server}")));
     }
-    constraints.extend(common_requirements(&rules.selectors).iter().filter_map(to_constraint));
+    constraints.extend(common_requirements(&rules.selectors, origin).iter().filter_map(to_constraint));
     let preferred = rules.spread.iter().filter(|rule| rule.max_skew.is_none());
     Placement {
         constraints,
@@ -59,21 +59,23 @@ pub fn describe(rules: &PlacementRules) -> Placement {
     }
 }
 
-/// Replaces the rules that [`describe`] shows as constraints.
-pub fn constrain(rules: &mut PlacementRules, constraints: &[String], servers: &[Name]) -> Result<()> {
-    let (shown, mut others) = (common_requirements(&rules.selectors), Vec::new());
+/// Replaces the rules that [`describe`] shows as constraints. In flags, several host names are alternatives.
+pub fn constrain(rules: &mut PlacementRules, constraints: &[String], origin: Origin) -> Result<()> {
+    let (shown, mut others) = (common_requirements(&rules.selectors, origin), Vec::new());
+    let is_flags = !origin.is_api();
+    let servers: &[Name] = if let Origin::Api(references) = origin { references.servers.as_slice() } else { &[] };
     rules.require.clear();
-    if rules.servers.len() == 1 {
+    if rules.servers.len() == 1 || is_flags {
         rules.servers.clear();
     }
     for text in constraints {
         let one = parse(text, servers)?;
         let is_own_label = subject_of(&one.key).starts_with("node.labels.") && !rules.require.contains_key(&one.key);
         match (one.operator, one.values.first()) {
-            (LabelOperator::In, Some(value)) if one.key == HOSTNAME && rules.servers.is_empty() => {
+            (LabelOperator::In, Some(value)) if one.key == HOSTNAME && (rules.servers.is_empty() || is_flags) => {
                 rules.servers.push(Name::parse("server", value)?);
             }
-            (LabelOperator::In, Some(value)) if is_own_label => drop(rules.require.insert(one.key, value.clone())),
+            (LabelOperator::In, Some(value)) if is_own_label || is_flags => drop(rules.require.insert(one.key, value.clone())),
             _ => others.push(one),
         }
     }

@@ -2,18 +2,34 @@
 
 use super::is_zero;
 use crate::fields::{Table, Verdict::*};
+use api::{
+    Cpu,
+    spec::{CheckTiming, HostEntry},
+};
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, net::IpAddr};
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, Ipv4Addr},
+};
+
+/// The billionths of a core in a thousandth.
+pub const NANOS_PER_CPU_UNIT: u32 = 1_000_000;
 
 pub type Labels = BTreeMap<String, String>;
 
 /// Defines structs and their tables. Zero values are not encoded, and the rows after `..` are for fields that are not kept.
+/// A row with `+` is for a value that only the flags of `roost service` can give. It is not part of the JSON.
 macro_rules! specs {
-    ($($spec:ident { $($key:literal $field:ident: $type:ty = $verdict:expr,)* $(.. $($keys:literal = $other:expr,)*)? })*) => {$(
+    ($($spec:ident {
+        $($key:literal $field:ident: $type:ty = $verdict:expr,)*
+        $(+ $extra:ident: $extra_type:ty,)*
+        $(.. $($keys:literal = $other:expr,)*)?
+    })*) => {$(
         #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
         #[serde(default)]
         pub struct $spec {
             $(#[serde(rename = $key, skip_serializing_if = "is_zero")] pub $field: $type,)*
+            $(#[serde(skip)] pub $extra: $extra_type,)*
         }
 
         impl $spec {
@@ -129,6 +145,8 @@ specs! {
         "Retries" retries: u32 = Works,
         "StartPeriod" start_period: i64 = Works,
         "StartInterval" start_interval: i64 = Works,
+        // Unlike the fields above, this tells a time of zero from one that is left out.
+        + timing: CheckTiming,
     }
     DnsConfig {
         "Nameservers" servers: Vec<IpAddr> = Differs("the names of other services then do not resolve"),
@@ -194,6 +212,7 @@ specs! {
         "Target" target: String = Works,
         "Aliases" aliases: Vec<String> = Works,
         "DriverOpts" options: Labels = Ignored("there are no network drivers"),
+        + address: Option<Ipv4Addr>,
     }
     Driver {
         "Name" name: String = Works,
@@ -204,6 +223,7 @@ specs! {
         "Global" global: Option<Labels> = Works,
         "ReplicatedJob" replicated_job: Option<ReplicatedJob> = Object(ReplicatedJob::FIELDS),
         "GlobalJob" global_job: Option<Labels> = Works,
+        + concurrent: Option<u32>,
     }
     Replicated {
         "Replicas" replicas: Option<u32> = Works,
@@ -230,6 +250,7 @@ specs! {
         "TargetPort" target: u16 = Works,
         "PublishedPort" published: u16 = Works,
         "PublishMode" mode: String = Differs("host applies only if all ports have it, and takes the port on every server"),
+        + address: Option<Ipv4Addr>,
     }
     NodeSpec {
         "Name" name: String = Works,
@@ -258,6 +279,17 @@ const VOLUME_DRIVER: Table =
 const TEMPLATING: Table =
     &[("Name", Differs("data that contains a template's action is refused")), ("Options", Refused("there are none"))];
 
+impl Ulimit {
+    pub fn new(name: &str, limit: api::spec::Ulimit) -> Self {
+        Self { name: name.to_owned(), soft: limit.soft.map_or(-1, signed), hard: limit.hard.map_or(-1, signed) }
+    }
+}
+
+/// Returns an entry of `Hosts`.
+pub fn host_line(entry: &HostEntry) -> String {
+    format!("{} {}", entry.address.map_or("host-gateway".to_owned(), |address| address.to_string()), entry.name)
+}
+
 /// Converts a duration that is set.
 pub fn span(nanos: i64) -> Option<api::Span> {
     crate::time::span(nanos.try_into().ok()?)
@@ -265,6 +297,11 @@ pub fn span(nanos: i64) -> Option<api::Span> {
 
 pub fn nanos(span: api::Span) -> i64 {
     signed(crate::time::nanos(span))
+}
+
+/// Converts cores to billionths of a core.
+pub fn nano_cpus(cpu: Cpu) -> i64 {
+    i64::from(cpu.0) * i64::from(NANOS_PER_CPU_UNIT)
 }
 
 /// Converts a number to one that Go's clients can decode.

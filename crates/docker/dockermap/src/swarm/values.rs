@@ -1,5 +1,4 @@
-//! Parses the texts that are the same in a service's spec and in the flags of `roost service`. Each caller decides which of the
-//! values it supports, and words its own refusal.
+//! Parses the texts that are the same in a service's spec and in the flags of `roost service`.
 
 use api::spec::Restart;
 

@@ -27,7 +27,7 @@ pub use environment::{EnvironmentArgs, parse_variables};
 pub use limits::LimitArgs;
 pub use networking::{NetworkArg, NetworkingArgs};
 use projected_files::OnChangeArg;
-pub use projected_files::ProjectedFileChanges;
+pub use projected_files::{FileArg, ProjectedFileChanges};
 pub use single_choice::parse_isolation;
 use std::str::FromStr;
 

@@ -62,14 +62,14 @@ const DEFAULT_MODE: u32 = 0o444;
 
 /// The value of `--config` or `--secret`: `NAME`, `NAME:PATH`, or Docker's `source=…,target=…,uid=…,gid=…,mode=0440`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FileArg(ProjectedFile);
+pub struct FileArg(pub ProjectedFile);
 
 impl FileArg {
-    fn config(text: &str) -> Result<Self> {
+    pub fn config(text: &str) -> Result<Self> {
         Self::parse_with_defaults(text, "config", "/", Source::Config)
     }
 
-    fn secret(text: &str) -> Result<Self> {
+    pub fn secret(text: &str) -> Result<Self> {
         Self::parse_with_defaults(text, "secret", "/run/secrets/", Source::Secret)
     }
 

@@ -5,7 +5,13 @@ use super::{
     edit, from_container,
     wait::{Awaited, WaitTarget, wait_and_report},
 };
-use crate::{client::change::print_dry_run, launch::Launcher, output::message, pod_flags::TemplateArgs};
+use crate::{
+    client::change::print_dry_run,
+    launch::Launcher,
+    output::{Format, message},
+    parser::flags::ChangeArgs,
+    pod_flags::TemplateArgs,
+};
 use api::{
     Error, Reason, Result, path,
     spec::{JobDefinition, PodTemplate, Restart},
@@ -15,8 +21,13 @@ use wire::client::Client;
 
 pub async fn add(client: &Client, args: AddArgs) -> Result<u8> {
     let request = request(client, &args).await?;
+    create(client, request, args.places.output, &args.change).await
+}
+
+/// Creates a job, waits for it and lists its instances.
+pub async fn create(client: &Client, request: JobRequest, format: Format, change: &ChangeArgs) -> Result<u8> {
     // Use the longer timeout, because the manager may first have to save the container that the job copies as an image.
-    let patient = client.clone().with_timeout(args.change.timeout.duration());
+    let patient = client.clone().with_timeout(change.timeout.duration());
     let launcher = Launcher::new(client);
     let added = async {
         let JobCreated { name, changed } = match patient.post(path::JOBS, &request).await {
@@ -30,8 +41,7 @@ pub async fn add(client: &Client, args: AddArgs) -> Result<u8> {
             return print_dry_run(&changed);
         }
         message::warnings(&changed);
-        wait_and_report(client, WaitTarget { name: &name, change: Awaited::Count, format: args.places.output }, &args.change)
-            .await
+        wait_and_report(client, WaitTarget { name: &name, change: Awaited::Count, format }, change).await
     };
     launcher.cancel_on_signal(added).await
 }

@@ -15,9 +15,13 @@ mod state;
 mod upgrade;
 mod wait;
 
-pub use add::with_tag;
-pub use args::{InstanceListArgs, JobCommand, RollbackArgs};
+pub use add::{create, with_tag};
+pub use args::{InstanceListArgs, JobCommand, RollbackArgs, ScaleArgs};
 pub use fetch::{brief_path, whole_job, whole_jobs};
+pub use state::StateArgs;
+#[cfg(test)]
+pub use upgrade::request as upgrade_request;
+pub use upgrade::{Upgrade, upgrade_with};
 
 use crate::{
     client::change::{Route, print_dry_run, send_dry_run},
@@ -29,7 +33,7 @@ use api::{
     Error, Name, Result, path,
     view::{ChangeSummary, ContainerView, JobState, JobView, ScaleRequest, UpgradeRequest},
 };
-use args::{DeleteArgs, ScaleArgs, ShowArgs, StartEmptyArgs};
+use args::{DeleteArgs, ShowArgs, StartEmptyArgs};
 use http::Method;
 use wait::{Awaited, WaitTarget, wait_and_report};
 use wire::client::Client;

@@ -18,9 +18,9 @@ use wire::client::Client;
 pub struct StateArgs {
     /// Names of the jobs
     #[arg(required = true)]
-    names: Vec<Name>,
+    pub names: Vec<Name>,
     #[command(flatten)]
-    change: ChangeArgs,
+    pub change: ChangeArgs,
 }
 
 #[derive(Args)]

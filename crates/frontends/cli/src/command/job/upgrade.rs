@@ -9,9 +9,14 @@ use super::{
     brief_path, edit, job_path,
     wait::{Awaited, WaitTarget, wait_and_report},
 };
-use crate::{client::change::print_dry_run, launch::Launcher, output::message};
+use crate::{
+    client::change::print_dry_run,
+    launch::Launcher,
+    output::{Format, message},
+    parser::flags::ChangeArgs,
+};
 use api::{
-    Kind, Reason, Result,
+    Kind, Name, Reason, Result,
     spec::{JobDefinition, Limits, PodTemplate},
     view::{ChangeSummary, JobEdit, JobView, LaunchRequest, LaunchWorkload, UpgradeRequest},
 };
@@ -20,16 +25,35 @@ use wire::client::Client;
 /// The maximum number of attempts at an upgrade while others change the same job.
 const ATTEMPTS_MAX: usize = 20;
 
+/// A job to upgrade, and how to wait for it.
+pub struct Upgrade<'a> {
+    pub name: &'a Name,
+    /// Whether the pod comes from a file, whose images may have to be pulled.
+    pub has_file: bool,
+    pub format: Format,
+    pub change: &'a ChangeArgs,
+}
+
 pub async fn upgrade(client: &Client, args: UpgradeArgs) -> Result<u8> {
     let (flags, pod) = (args.settings.definition("", Vec::new())?, args.settings.read_pod()?);
+    let target = Upgrade { name: &args.name, has_file: pod.is_some(), format: args.places.output, change: &args.change };
+    upgrade_with(client, target, |current: &JobDefinition| request(&args, &flags, pod.as_ref(), current)).await
+}
+
+/// Upgrades a job with the request that `build` returns for its current definition, and waits for the rollout.
+pub async fn upgrade_with(
+    client: &Client,
+    args: Upgrade<'_>,
+    build: impl Fn(&JobDefinition) -> Result<UpgradeRequest>,
+) -> Result<u8> {
     let launcher = Launcher::new(client);
     let upgraded = async {
-        let (mut current, mut attempt) = (read_definition(client, &args).await?, 1);
+        let (mut current, mut attempt) = (read_definition(client, args.name).await?, 1);
         let changed = loop {
-            let request = request(&args, &flags, pod.as_ref(), &current)?;
+            let request = build(&current)?;
             match send(&launcher, &args, &request).await {
                 Err(error) if error.kind == Kind::Conflict && request.edit.is_some() && attempt < ATTEMPTS_MAX => {
-                    let newer = read_definition(client, &args).await?;
+                    let newer = read_definition(client, args.name).await?;
                     if newer == current {
                         return Err(error);
                     }
@@ -43,14 +67,14 @@ pub async fn upgrade(client: &Client, args: UpgradeArgs) -> Result<u8> {
         }
         message::warnings(&changed);
         let change = Awaited::Rollout(changed.operation.as_deref());
-        wait_and_report(client, WaitTarget { name: &args.name, change, format: args.places.output }, &args.change).await
+        wait_and_report(client, WaitTarget { name: args.name, change, format: args.format }, args.change).await
     };
     launcher.cancel_on_signal(upgraded).await
 }
 
-async fn read_definition(client: &Client, args: &UpgradeArgs) -> Result<JobDefinition> {
-    let path = job_path(&args.name);
-    match client.get::<JobView>(&brief_path(&args.name)).await {
+async fn read_definition(client: &Client, name: &Name) -> Result<JobDefinition> {
+    let path = job_path(name);
+    match client.get::<JobView>(&brief_path(name)).await {
         Ok(job) => Ok(job.spec.definition_in_force(job.active_revision())),
         // The user has asked for an upgrade, so the manager's refusal of that is the clearer error.
         Err(error) if error.kind == Kind::NotAllowed => {
@@ -62,11 +86,11 @@ async fn read_definition(client: &Client, args: &UpgradeArgs) -> Result<JobDefin
     }
 }
 
-async fn send(launcher: &Launcher<'_>, args: &UpgradeArgs, request: &UpgradeRequest) -> Result<ChangeSummary> {
+async fn send(launcher: &Launcher<'_>, args: &Upgrade<'_>, request: &UpgradeRequest) -> Result<ChangeSummary> {
     // Use the longer timeout, because the manager may first have to save the container that the job copies as an image.
     let patient = launcher.client.clone().with_timeout(args.change.timeout.duration());
-    match patient.post::<_, ChangeSummary>(&format!("{}/upgrade", job_path(&args.name)), request).await {
-        Err(error) if error.reason == Some(Reason::NoImage) && (args.image.is_some() || args.settings.file.is_some()) => {
+    match patient.post::<_, ChangeSummary>(&format!("{}/upgrade", job_path(args.name)), request).await {
+        Err(error) if error.reason == Some(Reason::NoImage) && (request.image.is_some() || args.has_file) => {
             let workload = LaunchWorkload::Upgrade { job: args.name.clone(), request: Box::new(request.clone()) };
             Ok(launcher.launch(LaunchRequest::new(workload), None).await?.changed)
         }
@@ -75,7 +99,7 @@ async fn send(launcher: &Launcher<'_>, args: &UpgradeArgs, request: &UpgradeRequ
 }
 
 /// Builds the request for a job that has the definition `current`. `flags` is the definition of a new job with the same flags.
-fn request(
+pub fn request(
     args: &UpgradeArgs,
     flags: &JobDefinition,
     pod: Option<&PodTemplate>,

@@ -1,6 +1,6 @@
 //! Builds the command lines to which Swarm's commands are translated.
 
-use crate::parser::flags::DryRunArgs;
+use crate::parser::flags::{ChangeArgs, DryRunArgs};
 use api::Span;
 use clap::Args;
 use std::fmt::Display;
@@ -34,6 +34,12 @@ pub struct WaitArgs {
 }
 
 impl WaitArgs {
+    /// Returns the same flags as Roost's own commands have them.
+    pub fn change(&self) -> ChangeArgs {
+        let timeout = self.timeout.unwrap_or(Span::seconds(5 * 60));
+        ChangeArgs { detach: self.detach == Some(true), timeout, dry_run: self.change.dry_run }
+    }
+
     /// Returns a command line with these flags after `words`.
     pub fn line(&self, words: &[&str]) -> Line {
         let mut all = line(words);

@@ -1,5 +1,5 @@
-//! Docker Swarm's commands: `swarm`, `node`, and those of `service` that act on jobs. Most are translated to Roost's own command
-//! lines, which are then parsed and run.
+//! Docker Swarm's commands: `swarm`, `node`, and those of `service` that act on jobs. Those of `swarm` and `node` are
+//! translated to Roost's own command lines. The flags of `service` edit a service's spec, which `dockermap` converts to a job.
 
 pub mod cluster;
 mod create;

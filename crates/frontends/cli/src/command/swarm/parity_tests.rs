@@ -1,11 +1,7 @@
 //! Compares the job of `roost service create` with the job that the Docker Engine API creates for the same service.
 
 use super::service::SwarmServiceCommand;
-use crate::{
-    args::Command,
-    command::{job::JobCommand, service::ServiceCommand},
-    parser::lazy_subcommands::Deferred,
-};
+use crate::{args::Command, command::service::ServiceCommand, parser::lazy_subcommands::Deferred};
 use api::{
     Bytes, Result, Span,
     spec::{JobDefinition, Strategy, TaskRules},
@@ -25,9 +21,7 @@ fn from_flags(arguments: &str) -> JobDefinition {
     else {
         panic!("{arguments} is not valid for service create")
     };
-    let JobCommand::Add(add) = crate::parse_job_command(create.translate().unwrap()).unwrap() else { panic!("expected job add") };
-    let definition = add.settings.definition(add.base.as_deref().unwrap(), add.command.clone()).unwrap();
-    JobDefinition { count: add.count.map(|count| u32::try_from(count).unwrap()), ..definition }
+    create.definition().unwrap()
 }
 
 /// Returns the Engine API's change for a new service whose spec has these fields.

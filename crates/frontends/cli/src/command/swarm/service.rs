@@ -2,12 +2,15 @@
 
 use super::{
     create::CreateArgs,
-    line::{Line, WaitArgs},
+    line::WaitArgs,
     unsupported::OutputFlagSet,
-    update::UpdateArgs,
+    update::{Step, UpdateArgs},
 };
 use crate::{
-    command::{job, logs},
+    command::{
+        job::{self, InstanceListArgs, JobCommand, RollbackArgs, ScaleArgs, StateArgs, Upgrade},
+        logs,
+    },
     docker::ignored_flags::IgnoredFlags,
     output::{self, Format, ListArgs, message},
     parser::values::PairArg,
@@ -17,6 +20,7 @@ use crate::{
 use api::{
     Error, Name, Result,
     plan::Wanted,
+    spec::JobDefinition,
     view::{ContainerView, JobView},
 };
 use clap::{Args, Subcommand};
@@ -87,18 +91,19 @@ fn parse_count(text: &str) -> Result<(Name, u32)> {
 /// Runs one of Swarm's `service` subcommands.
 pub async fn run(client: &Client, command: SwarmServiceCommand) -> Result<u8> {
     match command {
-        SwarmServiceCommand::Create(args) => run_line(client, args.translate()?, &args.wait).await,
+        SwarmServiceCommand::Create(args) => {
+            let (request, change) = (args.request()?, args.wait.change());
+            progress::hide_if(args.wait.quiet, Box::pin(job::create(client, request, Format::Table, &change))).await
+        }
         SwarmServiceCommand::Scale { jobs, wait } => {
             let mut all = Batch::default();
             for (job, count) in jobs {
-                all.record_code(run_line(client, wait.line(&["job", "scale", job.as_str(), &count.to_string()]), &wait).await)?;
+                all.record_code(run_job(client, scale(job, count, &wait), &wait).await)?;
             }
             Ok(all.exit_code())
         }
         SwarmServiceCommand::Update(args) => update(client, &args).await,
-        SwarmServiceCommand::Rollback { job, wait } => {
-            run_line(client, wait.line(&["job", "rollback", job.as_str()]), &wait).await
-        }
+        SwarmServiceCommand::Rollback { job, wait } => run_job(client, rollback(job, &wait), &wait).await,
         SwarmServiceCommand::Ps(args) => ps(client, args).await,
         SwarmServiceCommand::Logs { args, unsupported } => {
             unsupported.report()?;
@@ -107,24 +112,48 @@ pub async fn run(client: &Client, command: SwarmServiceCommand) -> Result<u8> {
     }
 }
 
-async fn run_line(client: &Client, line: Line, wait: &WaitArgs) -> Result<u8> {
-    progress::hide_if(wait.quiet, Box::pin(job::run(client, crate::parse_job_command(line)?))).await
+async fn run_job(client: &Client, command: JobCommand, wait: &WaitArgs) -> Result<u8> {
+    progress::hide_if(wait.quiet, Box::pin(job::run(client, command))).await
+}
+
+fn scale(name: Name, count: u32, wait: &WaitArgs) -> JobCommand {
+    let (count, places) = (count.to_string(), InstanceListArgs { output: Format::Table });
+    JobCommand::Scale(ScaleArgs { name, count, group: None, per_server: None, places, change: wait.change() })
+}
+
+fn rollback(name: Name, wait: &WaitArgs) -> JobCommand {
+    let places = InstanceListArgs { output: Format::Table };
+    JobCommand::Rollback(RollbackArgs { name, revision: None, places, change: wait.change() })
 }
 
 async fn update(client: &Client, args: &UpdateArgs) -> Result<u8> {
-    let view: JobView = client.get(&job::brief_path(&args.job)).await?;
-    let current = view.spec.definition_in_force(view.active_revision());
-    let lines = args.translate(&current.placement, &current.template.publish)?;
-    if lines.is_empty() {
+    let steps = args.steps()?;
+    if steps.is_empty() {
+        client.get::<JobView>(&job::brief_path(&args.job)).await?;
         message::note("nothing to change; to replace the instances anyway, add --force");
     }
     let mut code = 0;
-    for line in lines {
+    for step in steps {
         if code == 0 || args.wait.change.dry_run {
-            code = run_line(client, line, &args.wait).await?.max(code);
+            code = run_step(client, args, step).await?.max(code);
         }
     }
     Ok(code)
+}
+
+async fn run_step(client: &Client, args: &UpdateArgs, step: Step) -> Result<u8> {
+    let (name, change) = (args.job.clone(), args.wait.change());
+    let command = match step {
+        Step::Upgrade => {
+            let target = Upgrade { name: &name, has_file: false, format: Format::Table, change: &change };
+            let work = job::upgrade_with(client, target, |current: &JobDefinition| args.request(current));
+            return progress::hide_if(args.wait.quiet, Box::pin(work)).await;
+        }
+        Step::Rollback => rollback(name, &args.wait),
+        Step::Restart => JobCommand::Restart(StateArgs { names: vec![name], change }),
+        Step::Scale(count) => scale(name, count, &args.wait),
+    };
+    run_job(client, command, &args.wait).await
 }
 
 async fn ps(client: &Client, args: PsArgs) -> Result<u8> {

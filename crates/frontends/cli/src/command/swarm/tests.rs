@@ -1,26 +1,58 @@
 //! Tests the translation of Swarm's command lines.
 
-use super::{node::NodeCommand, service::SwarmServiceCommand};
+use super::{
+    node::NodeCommand,
+    service::SwarmServiceCommand,
+    update::{Step, UpdateArgs},
+};
 use crate::{
     args::{Command, HostCommand},
-    command::service::ServiceCommand,
-    parser::{lazy_subcommands::Deferred, values::PortsArg},
+    command::{
+        job::{self, JobCommand},
+        service::ServiceCommand,
+    },
+    parser::lazy_subcommands::Deferred,
 };
-use api::{Result, spec::PlacementRules};
+use api::{Bytes, Result, Span, spec::JobDefinition};
 use wire::join_token::JoinToken;
 
 fn parse(text: &str) -> Result<Command> {
     crate::parse_generated(shlex::split(&format!("roost {text}")).unwrap())
 }
 
-/// Translates a command line, and checks that the results parse. An updated job has two constraints and publishes 8080:80.
+/// Returns the job of `job add` with these arguments.
+fn added(arguments: &str) -> JobDefinition {
+    let Ok(Command::Job(Deferred(JobCommand::Add(add)))) = parse(&format!("job add {arguments}")) else { panic!("{arguments}") };
+    let definition = add.settings.definition(add.base.as_deref().unwrap(), add.command.clone()).unwrap();
+    JobDefinition { count: add.count.map(|count| u32::try_from(count).unwrap()), ..definition }
+}
+
+/// Returns the job that is updated. Swarm's flags cannot express many of its settings.
+fn current() -> JobDefinition {
+    added(
+        "a/b 2 --require disk=ssd --require zone=a --on s1 --on s2 -p 8080:80 -p 192.0.2.7:53:53/udp -e A=1 -e B=2 -l tier=front \
+        --health-http 80/ready --health-start-period 5s --memory 1G --cpu-shares 5 \
+        --network default --network name=blue,ip=10.9.0.5 \
+        -v /srv:/srv:nocopy -v data:/data --tmpfs /run:size=1m --secret a --config c --add-host db:192.0.2.1 --cap-drop CHOWN \
+        --oom-score-adj 0 --vip auto -- serve",
+    )
+}
+
+fn update(arguments: &str) -> Box<UpdateArgs> {
+    match parse(&format!("service update web {arguments}")) {
+        Ok(Command::Service(Deferred(ServiceCommand::Swarm(SwarmServiceCommand::Update(args))))) => args,
+        _ => panic!("{arguments} is not valid for service update"),
+    }
+}
+
+/// Translates a command line, and checks that the results parse. The commands of `service` only build their requests.
 fn translate(text: &str) -> Result<String> {
-    let require = [("disk", "ssd"), ("zone", "a")].map(|(key, value)| (key.to_owned(), value.to_owned())).into();
-    let (placement, port) = (PlacementRules { require, ..PlacementRules::default() }, "8080:80".parse::<PortsArg>()?.0);
     let lines = match parse(text)? {
-        Command::Service(Deferred(ServiceCommand::Swarm(SwarmServiceCommand::Create(args)))) => vec![args.translate()?],
+        Command::Service(Deferred(ServiceCommand::Swarm(SwarmServiceCommand::Create(args)))) => {
+            return args.request().map(|_| String::new());
+        }
         Command::Service(Deferred(ServiceCommand::Swarm(SwarmServiceCommand::Update(args)))) => {
-            args.translate(&placement, &[port])?
+            return args.steps().and_then(|_| args.request(&current())).map(|_| String::new());
         }
         Command::Node(Deferred(NodeCommand::Update(args))) => args.translate()?,
         Command::Swarm(Deferred(command)) => Vec::from_iter(command.host_line()?),
@@ -38,30 +70,78 @@ fn check(text: &str, expected: &str) {
 }
 
 #[test]
-fn service_create_is_job_add() {
-    check("service create --name web -p 80:80 --replicas 5 a/b", "job add a/b 5 --name=web --publish=80:80");
-    check("service create -d alpine ping -q --name x", "job add alpine:latest 1 --detach -- ping -q --name x");
-    check("service create --detach=false --mode global a/b", "job add a/b --global");
-    check("service create -p published=53,target=5353,protocol=udp a/b", "job add a/b 1 --publish=53:5353/udp");
-    check("service create --constraint 'node.labels.zone == a' a/b", "job add a/b 1 --require=zone=a");
-    check("service create --group audio --limit-cpu 0 --limit-memory 1G a/b", "job add a/b 1 --group-add=audio --memory=1G");
-    check("service create --mode replicated-job --max-concurrent 1 a/b", "job add a/b 1 --retries=3 --parallelism=1");
-    check("service create --mode replicated-job --restart-condition none a/b", "job add a/b 1 --restart=no");
+fn service_create_gives_the_job_of_job_add() {
+    for (flags, expected) in [
+        ("--name web -p 80:80 --replicas 5 a/b", "a/b 5 --publish=80:80"),
+        ("-d alpine ping -q --name x", "alpine:latest 1 -- ping -q --name x"),
+        ("--detach=false --mode global a/b", "a/b --global"),
+        ("-p published=53,target=5353,protocol=udp -p 80 -p 1-99:1-99 a/b", "a/b 1 -p 53:5353/udp -p 80 -p 1-99:1-99"),
+        ("--constraint 'node.labels.zone == a' --constraint node.id==s1 a/b", "a/b 1 --require=zone=a --on s1"),
+        ("--group audio --limit-cpu 0 --limit-memory 1G --limit-pids -1 a/b", "a/b 1 --group-add=audio --memory=1G --pids -1"),
+        ("--mode replicated-job --max-concurrent 1 a/b", "a/b 1 --retries=3 --parallelism=1"),
+        ("--mode replicated-job --restart-condition none a/b", "a/b 1 --restart=no"),
+        ("--health-cmd true --health-start-period 9s a/b", "a/b 1 --health-cmd true --health-start-period 9s"),
+        ("--mount type=tmpfs,dst=/t,tmpfs-size=1m --secret s a/b", "a/b 1 --mount type=tmpfs,dst=/t,tmpfs-size=1m --secret s"),
+        ("--network name=blue,alias=db --update-parallelism 1 a/b", "a/b 1 --network name=blue,alias=db --parallel 1"),
+    ] {
+        let Ok(Command::Service(Deferred(ServiceCommand::Swarm(SwarmServiceCommand::Create(args))))) =
+            parse(&format!("service create {flags}"))
+        else {
+            panic!("{flags} is not valid for service create")
+        };
+        assert_eq!(args.definition().unwrap(), added(expected), "{flags}");
+    }
 }
 
 #[test]
-fn service_update_chooses_the_job_commands() {
-    check("service update web", "");
-    check("service update --replicas 4 web", "job scale web 4");
-    check("service update --force --timeout 90s web", "job restart web --timeout=90000ms");
-    check("service update --rollback web", "job rollback web");
-    check(
-        "service update web --env-add A=1 --replicas 2 --dry-run",
-        "job upgrade web --dry-run --env=A=1; job scale web 2 --dry-run",
-    );
-    check("service update --publish-rm 80 web", "job upgrade web --publish-rm=8080/tcp");
-    check("service update --constraint-rm node.labels.zone==a web", "job upgrade web --reset=require,on --require=disk=ssd");
-    check("service update --args '-v x' --limit-memory 0 web", "job upgrade web --reset=memory -- -v x");
+fn service_update_chooses_its_steps() {
+    let steps = |arguments: &str| update(arguments).steps().unwrap();
+    assert!(steps("").is_empty() && steps("--update-order start-first").is_empty());
+    assert_eq!(steps("--replicas 4"), [Step::Scale(4)]);
+    assert_eq!(steps("--force"), [Step::Restart]);
+    assert_eq!(steps("--rollback"), [Step::Rollback]);
+    assert_eq!(steps("--env-add A=1 --replicas 2"), [Step::Upgrade, Step::Scale(2)]);
+    let change = update("--timeout 90s --dry-run -d").wait.change();
+    assert_eq!((change.timeout, change.dry_run, change.detach), (Span::seconds(90), true, true));
+}
+
+#[test]
+fn service_update_sends_the_request_of_job_upgrade() {
+    for (flags, expected) in [
+        (
+            "--image c/d --env-add A=3 --env-add C=4 --update-monitor 0s --dry-run",
+            "--image c/d -e A=3 -e C=4 --monitor 0s --dry-run",
+        ),
+        ("--update-delay 2s --update-parallelism 1", "--interval 2s --parallel 1"),
+        ("--env-rm A --label-rm tier --label-add b=c", "--env-rm A --label-rm tier -l b=c"),
+        ("--publish-rm 80", "--publish-rm=8080/tcp"),
+        ("--publish-rm 80 --publish-rm 53/udp", "--publish-rm 8080 --publish-rm 53/udp"),
+        ("--publish-add 53:54/udp --publish-add 80", "-p 53:54/udp -p 80"),
+        ("--constraint-rm node.labels.zone==a", "--reset=require --require=disk=ssd"),
+        ("--constraint-add node.labels.zone==b --constraint-add node.hostname==s3", "--require zone=b --on s3"),
+        ("--constraint-rm node.hostname==s1", "--on s2"),
+        ("--args '-v x' --limit-memory 0", "--reset=memory -- -v x"),
+        ("--args ''", "--reset command"),
+        ("--limit-memory 2G --reserve-memory 1G", "--memory 2G --memory-reservation 1G"),
+        ("--health-interval 9s --health-start-period 0s", "--health-interval 9s --health-start-period 0s"),
+        ("--health-cmd true", "--health-cmd true"),
+        ("--mount-rm data --mount-add src=v,dst=/v", "--volume-rm data --mount src=v,dst=/v"),
+        ("--secret-rm a --secret-add b", "--secret-rm a --secret-add b"),
+        ("--host-add db:192.0.2.2 --cap-add chown", "--add-host db:192.0.2.2 --cap-add chown"),
+        ("--restart-condition none", "--restart no"),
+    ] {
+        let Ok(Command::Job(Deferred(JobCommand::Upgrade(args)))) = parse(&format!("job upgrade web {expected}")) else {
+            panic!("{expected} is not valid for job upgrade")
+        };
+        let request = job::upgrade_request(&args, &args.settings.definition("", Vec::new()).unwrap(), None, &current());
+        assert_eq!(update(flags).request(&current()).unwrap(), request.unwrap(), "{flags}");
+    }
+}
+
+#[test]
+fn a_reservation_of_zero_reserves_nothing() {
+    let edit = update("--reserve-memory 0").request(&current()).unwrap().edit.unwrap();
+    assert_eq!(edit.to.template.containers[0].limits.reserved_memory(), Bytes(0));
 }
 
 #[test]
@@ -108,6 +188,8 @@ fn a_refusal_names_the_alternative() {
         ("service update --network-add blue web", "roost job upgrade"),
         ("service update --rollback --image a web", "afterwards"),
         ("service update --publish-rm 8080 web", "container port"),
+        ("service update --env-rm C web", "has no variable C"),
+        ("service update --limit-memory much web", "--limit-memory"),
         ("node update --availability pause s2", "active or drain"),
         ("node update --label-add a= s2", "a=true"),
         ("swarm init --advertise-addr 192.0.2.1:4000", "use 7443"),

@@ -1,17 +1,20 @@
-//! Translates `service update` to `job upgrade`, `job restart`, `job rollback` and `job scale`.
+//! `roost service update`: edits a job's spec with the flags, and requests the difference.
 
 use super::{
     flag_table::TableFlags,
-    line::{Line, WaitArgs, flag},
+    line::WaitArgs,
     unsupported::{ServiceFlagSet, UpdateFlagSet},
     values,
 };
-use crate::{docker::ignored_flags::IgnoredFlags, parser::values::PortsArg};
+use crate::{docker::ignored_flags::IgnoredFlags, output::message};
 use api::{
     Error, Name, Result,
-    spec::{PlacementRules, PublishedPort},
+    spec::{JobDefinition, Limits, ProjectedFile},
+    view::{JobEdit, UpgradeRequest},
 };
 use clap::Args;
+use dockermap::swarm::{self, ServiceSpec};
+use std::mem::replace;
 
 /// Change a job, as Docker Swarm updates a service
 ///
@@ -53,66 +56,80 @@ pub struct UpdateArgs {
     pub wait: WaitArgs,
 }
 
+/// One change of a job that the command makes and waits for.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Step {
+    Upgrade,
+    Rollback,
+    Restart,
+    Scale(u32),
+}
+
 impl UpdateArgs {
-    /// Returns the command lines for a job with this placement and these published ports. The count changes last, so that a failed
-    /// upgrade changes nothing.
-    pub fn translate(&self, placement: &PlacementRules, ports: &[PublishedPort]) -> Result<Vec<Line>> {
+    /// Returns the changes to make. The count changes last, so that a failed upgrade changes nothing.
+    pub fn steps(&self) -> Result<Vec<Step>> {
         self.unsupported_here.report()?;
         self.unsupported.report()?;
-        let changes =
-            [self.flags.translate()?, self.constraints(placement)?, self.removed_ports(ports)?, self.new_command()?].concat();
-        let line = |verb: &str| self.wait.line(&["job", verb, self.job.as_str()]);
-        let mut lines = match (changes.is_empty(), self.rollback) {
-            (false, true) => return Err(Error::usage("--rollback cannot be combined with other changes: make them afterwards")),
-            (false, false) => vec![[line("upgrade"), changes].concat()],
-            (true, true) => vec![line("rollback")],
-            (true, false) => Vec::from_iter(self.force.then(|| line("restart"))),
+        self.flags.check()?;
+        let has_constraints = !self.constraint_rm.is_empty() || !values::constraints(&self.constraint_add)?.is_empty();
+        let has_changes = self.flags.has_changes() || has_constraints || !self.publish_rm.is_empty() || self.args.is_some();
+        let first = match (has_changes, self.rollback) {
+            (true, true) => return Err(Error::usage("--rollback cannot be combined with other changes: make them afterwards")),
+            (true, false) => Some(Step::Upgrade),
+            (false, true) => Some(Step::Rollback),
+            (false, false) => self.force.then_some(Step::Restart),
         };
-        lines.extend(self.replicas.map(|count| self.wait.line(&["job", "scale", self.job.as_str(), &count.to_string()])));
-        Ok(lines)
+        Ok(first.into_iter().chain(self.replicas.map(Step::Scale)).collect())
     }
 
-    /// Returns the flags for the constraints. To remove one, all are reset and the others are given again.
-    fn constraints(&self, placement: &PlacementRules) -> Result<Vec<String>> {
-        let mut flags = Vec::new();
-        if !self.constraint_rm.is_empty() {
-            flags.push(flag("reset", "require,on"));
-            flags.extend(placement.require.iter().map(|(key, value)| format!("--require={key}={value}")));
-            flags.extend(placement.servers.iter().map(|server| flag("on", server)));
-        }
-        for text in &self.constraint_rm {
-            let Some(removed) = values::constraint(text)? else { continue };
-            let index = flags.iter().position(|own| *own == removed);
-            flags.remove(index.ok_or_else(|| Error::not_found(format!("job {} has no constraint {text}", self.job)))?);
-        }
-        for text in &self.constraint_add {
-            flags.extend(values::constraint(text)?);
-        }
-        Ok(flags)
+    /// Returns the upgrade of a job that has the definition `current`.
+    pub fn request(&self, current: &JobDefinition) -> Result<UpgradeRequest> {
+        let edit = |spec: &mut ServiceSpec| self.edit(spec);
+        let (wanted, warnings) = swarm::update_from_flags(current.clone(), self.job.as_str(), &edit)?;
+        warnings.iter().for_each(|warning| message::note(warning));
+        let (image, monitor) = (self.flags.value("image")?, self.flags.value("update-monitor")?);
+        Ok(UpgradeRequest { image, monitor, dry_run: self.wait.change.dry_run, ..difference(current, wanted) })
     }
 
-    /// Returns the flags that remove ports. Swarm names the container's port, and `job upgrade` names the server's.
-    fn removed_ports(&self, ports: &[PublishedPort]) -> Result<Vec<String>> {
-        let mut flags = Vec::new();
-        for text in &self.publish_rm {
-            let PortsArg(removed) = values::short_port(text)?.parse::<PortsArg>()?;
-            let before = flags.len();
-            for target in (0..removed.count).map(|offset| removed.container + offset) {
-                let found = ports.iter().filter_map(|port| port.for_container_port(target, removed.protocol));
-                flags.extend(found.map(|port| format!("--publish-rm={}/{}", port.host, port.protocol.as_str())));
-            }
-            if flags.len() == before {
-                return Err(Error::not_found(format!("job {} does not publish the container port {text}", self.job)));
-            }
+    fn edit(&self, spec: &mut ServiceSpec) -> Result<()> {
+        values::edit_constraints(spec, &self.constraint_rm, &self.constraint_add)?;
+        values::remove_ports(spec, &self.publish_rm)?;
+        if let Some(text) = &self.args {
+            spec.task.container.args = shlex::split(text).ok_or_else(|| Error::usage("--args has a quote that is not closed"))?;
         }
-        Ok(flags)
+        self.flags.edit(spec)
     }
+}
 
-    fn new_command(&self) -> Result<Vec<String>> {
-        let Some(text) = &self.args else { return Ok(Vec::new()) };
-        let mut words = shlex::split(text).ok_or_else(|| Error::usage("--args has a quote that is not closed"))?;
-        let first = if words.is_empty() { flag("reset", "command") } else { "--".to_owned() };
-        words.insert(0, first);
-        Ok(words)
+/// Returns the request that turns one definition into another. What the request has a field for stays out of its `edit`,
+/// because a token for CI may change the command and the variables, but may not send an edit.
+fn difference(current: &JobDefinition, mut wanted: JobDefinition) -> UpgradeRequest {
+    let (old, main) = (&current.template.containers[0], &mut wanted.template.containers[0]);
+    let mut env = main.env.clone();
+    env.retain(|name, value| old.env.get(name) != Some(&*value));
+    main.env.retain(|name, _| old.env.contains_key(name));
+    main.env.iter_mut().for_each(|(name, value)| value.clone_from(&old.env[name]));
+    let command = take_new(&mut main.command, &old.command);
+    let (memory, cpu) = (take_new(&mut main.limits.memory, &old.limits.memory), take_new(&mut main.limits.cpu, &old.limits.cpu));
+    let mut files: Vec<ProjectedFile> = replace(&mut main.files, old.files.clone());
+    let remove_files = Vec::from_iter(old.files.iter().filter(|file| !files.contains(file)).map(|file| file.from.clone()));
+    files.retain(|file| !old.files.contains(file) || remove_files.contains(&file.from));
+    let interval = replace(&mut wanted.update.interval, current.update.interval);
+    let parallel = take_new(&mut wanted.update.parallel, &current.update.parallel);
+    UpgradeRequest {
+        interval: (interval != current.update.interval).then_some(interval),
+        parallel,
+        env,
+        command,
+        limits: (memory.is_some() || cpu.is_some()).then(|| Limits { memory, cpu, ..Limits::default() }),
+        files,
+        remove_files,
+        edit: (wanted != *current).then(|| Box::new(JobEdit { from: current.clone(), to: wanted })),
+        ..UpgradeRequest::default()
     }
+}
+
+/// Takes a setting that has a new value, and leaves the old one in its place.
+fn take_new<T: Clone + PartialEq>(setting: &mut Option<T>, old: &Option<T>) -> Option<T> {
+    if setting.is_some() && *setting != *old { replace(setting, old.clone()) } else { None }
 }

@@ -1,19 +1,199 @@
-//! Translates the values of Swarm's flags whose syntax or meaning differs from Roost's. Performs no I/O.
+//! Parses the values of Swarm's flags into a service's spec, and adds to and removes from its lists as Docker's client does.
 
-use super::line::flag;
-use api::{
-    Error, Result,
-    spec::{JobSpec, Restart},
+use crate::{
+    parser::values::{MountArg, PairArg, PortsArg},
+    pod_flags::{FileArg, NetworkArg, parse_variables},
 };
-use dockermap::swarm::values::{Constraint, label_key, restart_policy};
+use api::{
+    Bytes, Cpu, Error, Result, Span,
+    spec::{HostEntry, NetworkMode, PublishedPort, UlimitArg},
+};
+use dockermap::{
+    container::options::{DriverArg, OptionArg, normalise_capability, pids_limit},
+    swarm::{
+        describe_mount, describe_port,
+        spec::{self, ContainerSpec, FileReference, FileTarget, NetworkAttachment, Port, ServiceSpec, Ulimit},
+        values::{Constraint, label_key, restart_policy},
+    },
+};
+use std::{path::PathBuf, str::FromStr};
 
-/// Translates a port in the short or the long syntax.
-pub fn publish(text: &str) -> Result<String> {
-    short_port(text).map(|port| flag("publish", port))
+const HOST_CONSTRAINT: &str = "node.hostname==";
+
+/// Sets a field. It returns a result so that a row of the flags' table can be one expression.
+pub fn set<T>(field: &mut T, value: T) -> Result<()> {
+    *field = value;
+    Ok(())
+}
+
+/// Adds an entry to the end of a list, in place of those with the same key.
+pub fn add<T, K: PartialEq>(list: &mut Vec<T>, entry: T, key: impl Fn(&T) -> K) -> Result<()> {
+    list.retain(|old| key(old) != key(&entry));
+    list.push(entry);
+    Ok(())
+}
+
+/// Removes the matching entries of a list, and returns whether there were any.
+fn remove<T>(list: &mut Vec<T>, matches: impl Fn(&T) -> bool) -> bool {
+    let before = list.len();
+    list.retain(|entry| !matches(entry));
+    list.len() < before
+}
+
+fn require(is_found: bool, job: &str, what: &str, text: &str) -> Result<()> {
+    if is_found { Ok(()) } else { Err(Error::not_found(format!("job {job} has no {what} {text}"))) }
+}
+
+/// Parses a number or an address. `expected` says which.
+pub fn parse<T: FromStr>(text: &str, expected: &str) -> Result<T> {
+    text.parse().map_err(|_| Error::usage(format!("{text:?} is not {expected}")))
+}
+
+pub fn count(text: &str) -> Result<u32> {
+    parse(text, "a whole number")
+}
+
+pub fn nanos(text: &str) -> Result<i64> {
+    text.parse::<Span>().map(spec::nanos)
+}
+
+pub fn nano_cpus(text: &str) -> Result<i64> {
+    if text == "0" { Ok(0) } else { text.parse::<Cpu>().map(spec::nano_cpus) }
+}
+
+pub fn bytes(text: &str) -> Result<i64> {
+    text.parse::<Bytes>().map(|size| spec::signed(size.0))
+}
+
+pub fn pids(text: &str) -> Result<i32> {
+    Ok(pids_limit(parse(text, "a whole number")?).try_into().unwrap_or(i32::MAX))
+}
+
+/// Adds variables. Of two entries with the same name, the later one counts.
+pub fn add_variables(container: &mut ContainerSpec, typed: &[String], files: &[PathBuf]) -> Result<()> {
+    container.env.extend(parse_variables(typed, files)?.into_iter().map(|(name, value)| format!("{name}={value}")));
+    Ok(())
+}
+
+pub fn remove_variable(spec: &mut ServiceSpec, name: &str) -> Result<()> {
+    let is_found = remove(&mut spec.task.container.env, |entry| entry.split('=').next() == Some(name));
+    require(is_found, &spec.name, "variable", name)
+}
+
+pub fn add_label(container: &mut ContainerSpec, text: &str) -> Result<()> {
+    let (key, value) = text.split_once('=').unwrap_or((text, ""));
+    container.labels.insert(key.to_owned(), value.to_owned());
+    Ok(())
+}
+
+pub fn remove_label(spec: &mut ServiceSpec, key: &str) -> Result<()> {
+    require(spec.task.container.labels.remove(key).is_some(), &spec.name, "label", key)
+}
+
+/// Adds entries of `/etc/hosts`, in place of those that the job has for the same names.
+pub fn add_hosts(container: &mut ContainerSpec, texts: &[String]) -> Result<()> {
+    let entries = texts.iter().map(|text| text.parse()).collect::<Result<Vec<HostEntry>>>()?;
+    container.hosts.retain(|line| entries.iter().all(|entry| line.split(' ').nth(1) != Some(entry.name.as_str())));
+    container.hosts.extend(entries.iter().map(spec::host_line));
+    Ok(())
+}
+
+/// Adds a capability to one list, and removes it from the opposite one.
+pub fn add_capability(list: &mut Vec<String>, opposite: &mut Vec<String>, text: &str) -> Result<()> {
+    opposite.retain(|name| normalise_capability(name) != normalise_capability(text));
+    add(list, text.to_owned(), |name| normalise_capability(name))
+}
+
+pub fn add_sysctl(container: &mut ContainerSpec, text: &str) -> Result<()> {
+    let PairArg(key, value) = text.parse()?;
+    container.sysctls.insert(key, value);
+    Ok(())
+}
+
+pub fn add_ulimit(container: &mut ContainerSpec, text: &str) -> Result<()> {
+    let UlimitArg(name, limit) = text.parse()?;
+    add(&mut container.ulimits, Ulimit::new(&name, limit), |one| one.name.clone())
+}
+
+/// Adds a config or a secret.
+pub fn add_file(list: &mut Vec<FileReference>, FileArg(own): FileArg) -> Result<()> {
+    let name = own.from.resource().map(|(_, name)| name.to_string()).unwrap_or_default();
+    let file = FileTarget { name: own.path, uid: own.uid.to_string(), gid: own.gid.to_string(), mode: own.mode };
+    list.push(FileReference { file, secret_name: name.clone(), config_name: name, ..FileReference::default() });
+    Ok(())
+}
+
+pub fn remove_config(spec: &mut ServiceSpec, name: &str) -> Result<()> {
+    require(remove(&mut spec.task.container.configs, |one| one.config_name == name), &spec.name, "config", name)
+}
+
+pub fn remove_secret(spec: &mut ServiceSpec, name: &str) -> Result<()> {
+    require(remove(&mut spec.task.container.secrets, |one| one.secret_name == name), &spec.name, "secret", name)
+}
+
+pub fn add_network(spec: &mut ServiceSpec, text: &str) -> Result<()> {
+    let (target, address, aliases) = match text.parse::<NetworkArg>()? {
+        NetworkArg::Named(own) => (own.network.to_string(), own.address, own.aliases.iter().map(ToString::to_string).collect()),
+        NetworkArg::Mode(NetworkMode::Host) => ("host".to_owned(), None, Vec::new()),
+        NetworkArg::Mode(NetworkMode::None) => ("none".to_owned(), None, Vec::new()),
+        NetworkArg::Mode(_) => ("bridge".to_owned(), None, Vec::new()),
+    };
+    let is_exclusive = |name: &str| matches!(name, "host" | "none");
+    if spec.task.networks.iter().any(|other| is_exclusive(&other.target) || is_exclusive(&target)) {
+        return Err(Error::usage("none and host cannot be combined with another network: name only one"));
+    }
+    spec.task.networks.push(NetworkAttachment { target, aliases, address, ..NetworkAttachment::default() });
+    Ok(())
+}
+
+pub fn set_log_driver(spec: &mut ServiceSpec, text: &str) -> Result<()> {
+    text.parse::<DriverArg>()?;
+    set(&mut spec.task.log.name, text.to_owned())
+}
+
+pub fn add_log_option(spec: &mut ServiceSpec, text: &str) -> Result<()> {
+    text.parse::<OptionArg>()?;
+    spec.task.log.options.extend(text.split_once('=').map(|(key, value)| (key.to_owned(), value.to_owned())));
+    Ok(())
+}
+
+/// Parses a port or a range, in the short or the long syntax.
+fn ports(text: &str) -> Result<PublishedPort> {
+    Ok(short_port(text)?.parse::<PortsArg>()?.0)
+}
+
+/// Publishes ports. In an update, they replace those with the same ports on the server. A port that leaves the server's port open
+/// is then added only if it is not published yet.
+pub fn add_ports(spec: &mut ServiceSpec, text: &str) -> Result<()> {
+    let (added, all) = (ports(text)?, &mut spec.endpoint.ports);
+    let mode = all.first().map_or("ingress".to_owned(), |port| port.mode.clone());
+    let (is_update, protocol) = (!spec.name.is_empty(), added.protocol.as_str());
+    if is_update && added.host != 0 {
+        all.retain(|old| old.protocol != protocol || !added.host_ports().contains(old.published, added.protocol));
+    }
+    for port in added.singles() {
+        if !(is_update && port.host == 0 && all.iter().any(|old| old.protocol == protocol && old.target == port.container)) {
+            all.push(describe_port(port, &mode));
+        }
+    }
+    Ok(())
+}
+
+/// Stops publishing ports of the container.
+pub fn remove_ports(spec: &mut ServiceSpec, texts: &[String]) -> Result<()> {
+    for text in texts {
+        let gone = ports(text)?;
+        let matches =
+            |old: &Port| old.protocol == gone.protocol.as_str() && gone.container_ports().contains(old.target, gone.protocol);
+        if !remove(&mut spec.endpoint.ports, matches) {
+            return Err(Error::not_found(format!("job {} does not publish the container port {text}", spec.name)));
+        }
+    }
+    Ok(())
 }
 
 /// Converts `published=8080,target=80` to `8080:80/tcp`. Returns the short syntax unchanged.
-pub fn short_port(text: &str) -> Result<String> {
+fn short_port(text: &str) -> Result<String> {
     if !text.contains('=') {
         return Ok(text.to_owned());
     }
@@ -34,13 +214,32 @@ pub fn short_port(text: &str) -> Result<String> {
     Ok(format!("{published}{}/{protocol}", target.ok_or_else(wrong)?))
 }
 
-/// Translates a placement constraint. Returns `None` for one that every server meets.
-pub fn constraint(text: &str) -> Result<Option<String>> {
+/// Removes and adds constraints. A label replaces the constraint on the same label. Host names replace those that the job has,
+/// unless the command also removes a constraint.
+pub fn edit_constraints(spec: &mut ServiceSpec, removed: &[String], added: &[String]) -> Result<()> {
+    let (all, added) = (&mut spec.task.placement.constraints, constraints(added)?);
+    for text in removed {
+        let Some(gone) = constraint(text)? else { continue };
+        require(remove(all, |own| *own == gone), &spec.name, "constraint", text)?;
+    }
+    if removed.is_empty() && added.iter().any(|one| one.starts_with(HOST_CONSTRAINT)) {
+        all.retain(|own| !own.starts_with(HOST_CONSTRAINT));
+    }
+    let key = |text: &String| text.split_once("==").and_then(|(subject, _)| label_key(subject)).unwrap_or(text).to_owned();
+    added.into_iter().try_for_each(|one| add(all, one, key))
+}
+
+pub fn constraints(texts: &[String]) -> Result<Vec<String>> {
+    texts.iter().filter_map(|text| constraint(text).transpose()).collect()
+}
+
+/// Returns a placement constraint as the spec of a job shows it. Returns `None` for one that every server meets.
+fn constraint(text: &str) -> Result<Option<String>> {
     let equality = Constraint::parse(text).filter(|one| one.is_equal);
     let (subject, value) = equality.map(|one| (one.subject, one.value)).unwrap_or_default();
     match (subject, label_key(subject)) {
-        (_, Some(key)) => Ok(Some(format!("--require={key}={value}"))),
-        ("node.hostname" | "node.id", _) => Ok(Some(flag("on", value))),
+        (_, Some(key)) => Ok(Some(format!("node.labels.{key}=={value}"))),
+        ("node.hostname" | "node.id", _) => Ok(Some(format!("{HOST_CONSTRAINT}{value}"))),
         ("node.platform.os", _) if value == "linux" => Ok(None),
         _ => Err(Error::usage(format!(
             "the constraint {text:?} is not possible: use node.hostname==NAME or node.labels.KEY==VALUE"
@@ -49,8 +248,8 @@ pub fn constraint(text: &str) -> Result<Option<String>> {
     }
 }
 
-/// Translates a mount, and rejects the options that `job add` would ignore.
-pub fn mount(text: &str) -> Result<String> {
+/// Adds a mount in place of any other at its target, and rejects the options that `job add` would ignore.
+pub fn add_mount(container: &mut ContainerSpec, text: &str) -> Result<()> {
     for option in text.split(',') {
         let advice = match option.split_once('=').unwrap_or((option, "")) {
             ("volume-driver", "local") | ("bind-propagation", "private" | "rprivate") => continue,
@@ -61,29 +260,32 @@ pub fn mount(text: &str) -> Result<String> {
         // The value of a driver's option may be a password.
         return Err(Error::usage(format!("{} is not possible: {advice}", option.split('=').next().unwrap_or_default())));
     }
-    Ok(flag("mount", text))
-}
-
-pub fn entrypoint(text: &str) -> Result<String> {
-    match shlex::split(text).as_deref() {
-        Some([]) => Ok(flag("entrypoint", "")),
-        Some([program]) => Ok(flag("entrypoint", program)),
-        _ => Err(Error::usage("--entrypoint takes only a program: put its arguments after the image, or in --args")),
+    let MountArg(mount) = MountArg::from_mount_flag(text)?;
+    let mount = describe_mount(mount);
+    if mount.kind == "bind" && !mount.volume.subpath.is_empty() {
+        return Err(Error::usage("a subpath is possible only in a named volume: give the whole path as the source"));
     }
+    add(&mut container.mounts, mount, |one| one.target.trim_end_matches('/').to_owned())
 }
 
-pub fn restart_condition(text: &str) -> Result<String> {
-    match restart_policy(text) {
-        Some(Restart::Always) => Ok(flag("restart", "always")),
-        Some(Restart::OnFailure) => Ok(flag("restart", "on-failure")),
-        Some(Restart::No) => Ok(flag("restart", "no")),
-        None => Err(Error::usage(format!("{text:?} is not a restart condition: use any, on-failure or none"))),
-    }
+/// Removes the mount at a path or, if there is none, the mounts of a source.
+pub fn remove_mount(spec: &mut ServiceSpec, place: &str) -> Result<()> {
+    let mounts = &mut spec.task.container.mounts;
+    let is_found = remove(mounts, |one| one.target.trim_end_matches('/') == place.trim_end_matches('/'))
+        || remove(mounts, |one| !place.is_empty() && one.source == place);
+    require(is_found, &spec.name, "mount", place)
 }
 
-/// Translates the size of a batch, where 0 means all instances.
-pub fn parallelism(text: &str) -> Result<String> {
-    Ok(if text == "0" { flag("parallel", JobSpec::COUNT_MAX) } else { flag("parallel", text) })
+pub fn set_entrypoint(container: &mut ContainerSpec, text: &str) -> Result<()> {
+    let words = shlex::split(text).filter(|words| words.len() <= 1);
+    let wrong = || Error::usage("only a program is possible: put its arguments after the image, or in --args");
+    set(&mut container.command, vec![words.ok_or_else(wrong)?.concat()])
+}
+
+pub fn set_restart_condition(spec: &mut ServiceSpec, text: &str) -> Result<()> {
+    let wrong = || Error::usage(format!("{text:?} is not a restart condition: use any, on-failure or none"));
+    restart_policy(text).ok_or_else(wrong)?;
+    set(&mut spec.task.restart.condition, text.to_owned())
 }
 
 /// Rejects the placeholders that Swarm expands, such as `{{.Task.Slot}}`, because a container would get them as text.
