@@ -49,7 +49,7 @@ pub fn describe(main: &ContainerTemplate, origin: Origin) -> TaskSpec {
     TaskSpec {
         container,
         resources: describe_limits(&main.limits, origin),
-        log: describe_log(&main.logging),
+        log: if origin.is_api() { describe_log(&main.logging) } else { Driver::default() },
         ..TaskSpec::default()
     }
 }
@@ -80,7 +80,11 @@ pub fn apply(main: &mut ContainerTemplate, before: &TaskSpec, task: &mut TaskSpe
     let variables = new.env.iter().filter_map(|entry| entry.split_once('='));
     main.env = variables.map(|(name, value)| (name.to_owned(), value.to_owned())).collect_map();
     set_process(main, old, new)?;
-    if task.log == before.log { Ok(Vec::new()) } else { set_log(&mut main.logging, &mut task.log) }
+    match origin {
+        Origin::Api(_) if task.log == before.log => Ok(Vec::new()),
+        Origin::Api(_) => set_log(&mut main.logging, &mut task.log),
+        Origin::Flags => amend_log(&mut main.logging, &mut task.log),
+    }
 }
 
 fn set_changed<T: Clone + Default + PartialEq>(setting: &mut Option<T>, old: &T, new: &T) {
@@ -127,7 +131,9 @@ fn set_process(main: &mut ContainerTemplate, old: &ContainerSpec, new: &Containe
     set_changed(&mut tuning.oom_score, &old.oom_score, &new.oom_score);
     tuning.sysctls.clone_from(&new.sysctls);
     let ulimit = |one: &spec::Ulimit| Ulimit { soft: one.soft.try_into().ok(), hard: one.hard.try_into().ok() };
-    tuning.ulimits = new.ulimits.iter().map(|one| (one.name.clone(), ulimit(one))).collect_map();
+    if new.ulimits != old.ulimits {
+        tuning.ulimits = new.ulimits.iter().map(|one| (one.name.clone(), ulimit(one))).collect_map();
+    }
     Ok(())
 }
 
@@ -178,9 +184,12 @@ fn set_mounts(main: &mut ContainerTemplate, old: &[spec::Mount], new: &[spec::Mo
     let (mounts, mut tmpfs) = (std::mem::take(&mut main.mounts), std::mem::take(&mut main.tuning.tmpfs));
     main.volumes.clear();
     for mount in new {
-        let named = mounts.iter().find(|own| own.target == mount.target).cloned().map(MountKind::Mount);
-        let before =
-            named.or_else(|| tmpfs.remove_entry(&mount.target).map(|(target, options)| MountKind::Tmpfs(target, options)));
+        // An anonymous volume can have the same target as another mount.
+        let before = if mount.kind == "tmpfs" {
+            tmpfs.remove_entry(&mount.target).map(|(target, options)| MountKind::Tmpfs(target, options))
+        } else {
+            mounts.iter().find(|own| own.target == mount.target && own.source == mount.source).cloned().map(MountKind::Mount)
+        };
         before.filter(|_| old.contains(mount)).map_or_else(|| parse_mount(mount), Ok)?.add_to(main);
     }
     Ok(())
@@ -222,13 +231,17 @@ fn set_limits(limits: &mut Limits, resources: &Resources, origin: Origin) {
         |nanos| positive(nanos).map(|nanos| Cpu(nanos.div_ceil(NANOS_PER_CPU_UNIT.into()).try_into().unwrap_or(u32::MAX)));
     let (most, least) = (&resources.limits, &resources.reservations);
     (limits.cpu, limits.memory) = (cores(most.nano_cpus), positive(most.memory).map(Bytes));
-    limits.pids = most.pids.try_into().ok().filter(|pids| *pids > 0);
+    if most.pids != limits.pids.unwrap_or_default().cast_signed() {
+        limits.pids = most.pids.try_into().ok().filter(|pids| *pids > 0);
+    }
     // In Swarm a limit reserves nothing, whereas Roost would reserve all of it by default.
-    let is_set = |amount: i64| origin.is_api() || amount != WHOLE_LIMIT;
-    limits.cpu_reservation = cores(least.nano_cpus).or(limits.cpu.and(is_set(least.nano_cpus).then_some(Cpu(0))));
-    limits.memory_reservation = positive(least.memory).map(Bytes).or(limits.memory.and(is_set(least.memory).then_some(Bytes(0))));
+    let is_zero = |amount: i64, has_limit: bool| if origin.is_api() { has_limit } else { amount == 0 };
+    limits.cpu_reservation = cores(least.nano_cpus).or(is_zero(least.nano_cpus, limits.cpu.is_some()).then_some(Cpu(0)));
+    limits.memory_reservation =
+        positive(least.memory).map(Bytes).or(is_zero(least.memory, limits.memory.is_some()).then_some(Bytes(0)));
     let total = |swap: u64| Swap::Total(Bytes(swap.saturating_add(limits.memory.unwrap_or_default().0)));
-    limits.swap = resources.swap.map(|swap| swap.try_into().map_or(Swap::Unlimited, total)).or(limits.memory.and(limits.swap));
+    let kept = limits.swap.filter(|_| limits.memory.is_some() || !origin.is_api());
+    limits.swap = resources.swap.map(|swap| swap.try_into().map_or(Swap::Unlimited, total)).or(kept);
     limits.swappiness = resources.swappiness.map_or(limits.swappiness, |percent| percent.try_into().ok());
 }
 
@@ -246,6 +259,18 @@ fn describe_log(logging: &Logging) -> Driver {
     ];
     let options = options.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect_map();
     Driver { name: name.to_owned(), options }
+}
+
+/// Changes the log settings that flags name. The others stay.
+fn amend_log(logging: &mut Logging, driver: &mut Driver) -> Result<Vec<String>> {
+    let mut named = Logging::default();
+    let warnings = set_log(&mut named, driver)?;
+    if !driver.name.is_empty() {
+        (logging.off, logging.journald) = (named.off, named.journald);
+    }
+    (logging.file_size, logging.files) = (named.file_size.or(logging.file_size), named.files.or(logging.files));
+    logging.tag = named.tag.or(logging.tag.take());
+    Ok(warnings)
 }
 
 fn set_log(logging: &mut Logging, driver: &mut Driver) -> Result<Vec<String>> {

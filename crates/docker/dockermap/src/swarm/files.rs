@@ -75,13 +75,13 @@ pub(super) fn describe_references(main: &ContainerTemplate, known: &[ObjectMeta]
     }
 }
 
-/// Replaces the container's secrets and configs. Their order does not count, because Docker's client shuffles it.
+/// Replaces the container's secrets and configs. Those of Docker's client are sorted, because it shuffles them.
 pub(super) fn project(main: &mut ContainerTemplate, spec: &ContainerSpec, origin: Origin) -> Result<()> {
     let secrets = spec.secrets.iter().map(|one| (Kind::Secret, &one.secret_id, &one.secret_name, &one.file));
     let configs = spec.configs.iter().map(|one| (Kind::Config, &one.config_id, &one.config_name, &one.file));
     let number = |text: &str| format!("0{text}").parse().map_err(|_| invalid_choice("UID or GID", text, "a number"));
     main.files.retain(|file| file.from.resource().is_none());
-    for (kind, id, name, file) in secrets.chain(configs) {
+    for (kind, id, name, file) in configs.chain(secrets) {
         let name = match origin {
             Origin::Api(references) => {
                 let found = references.files.iter().find(|one| one.kind == ObjectKind::Other(kind) && keys(one).0 == *id);
@@ -98,6 +98,8 @@ pub(super) fn project(main: &mut ContainerTemplate, spec: &ContainerSpec, origin
             gid: number(&file.gid)?,
         });
     }
-    main.files.order_by_key(|file| file.path.clone());
+    if origin.is_api() {
+        main.files.order_by_key(|file| file.path.clone());
+    }
     Ok(())
 }

@@ -133,6 +133,9 @@ pub fn publish(template: &mut PodTemplate, ports: &[Port], origin: Origin) -> Re
         template.publish =
             normalize_ports(if origin.is_api() { sorted.into_iter().map(|(_, port)| port).collect() } else { all });
     }
-    template.publish_locally = !ports.is_empty() && ports.iter().all(|port| port.mode == "host");
+    // The flags cannot choose the mode, so the job keeps its own.
+    if origin.is_api() {
+        template.publish_locally = !ports.is_empty() && ports.iter().all(|port| port.mode == "host");
+    }
     Ok(())
 }

@@ -72,10 +72,13 @@ pub fn constrain(rules: &mut PlacementRules, constraints: &[String], origin: Ori
         let one = parse(text, servers)?;
         let is_own_label = subject_of(&one.key).starts_with("node.labels.") && !rules.require.contains_key(&one.key);
         match (one.operator, one.values.first()) {
+            (LabelOperator::In, value) if is_flags && label_key(text).is_some() => {
+                rules.require.insert(one.key, value.cloned().unwrap_or_default());
+            }
             (LabelOperator::In, Some(value)) if one.key == HOSTNAME && (rules.servers.is_empty() || is_flags) => {
                 rules.servers.push(Name::parse("server", value)?);
             }
-            (LabelOperator::In, Some(value)) if is_own_label || is_flags => drop(rules.require.insert(one.key, value.clone())),
+            (LabelOperator::In, Some(value)) if is_own_label => drop(rules.require.insert(one.key, value.clone())),
             _ => others.push(one),
         }
     }

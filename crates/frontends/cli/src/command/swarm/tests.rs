@@ -1,6 +1,7 @@
 //! Tests the translation of Swarm's command lines.
 
 use super::{
+    create::CreateArgs,
     node::NodeCommand,
     service::SwarmServiceCommand,
     update::{Step, UpdateArgs},
@@ -29,13 +30,23 @@ fn added(arguments: &str) -> JobDefinition {
 
 /// Returns the job that is updated. Swarm's flags cannot express many of its settings.
 fn current() -> JobDefinition {
-    added(
+    let mut job = added(
         "a/b 2 --require disk=ssd --require zone=a --on s1 --on s2 -p 8080:80 -p 192.0.2.7:53:53/udp -e A=1 -e B=2 -l tier=front \
         --health-http 80/ready --health-start-period 5s --memory 1G --cpu-shares 5 \
         --network default --network name=blue,ip=10.9.0.5 \
         -v /srv:/srv:nocopy -v data:/data --tmpfs /run:size=1m --secret a --config c --add-host db:192.0.2.1 --cap-drop CHOWN \
-        --oom-score-adj 0 --vip auto -- serve",
-    )
+        -v /srv -v /run --memory-reservation 0 --require gpu= --log-driver journald --log-opt tag=web --log-opt max-size=1234567 \
+        --memory-swap -1 --oom-score-adj 0 --vip auto -- serve",
+    );
+    job.template.publish_locally = true;
+    job
+}
+
+fn create(arguments: &str) -> Box<CreateArgs> {
+    match parse(&format!("service create {arguments}")) {
+        Ok(Command::Service(Deferred(ServiceCommand::Swarm(SwarmServiceCommand::Create(args))))) => args,
+        _ => panic!("{arguments} is not valid for service create"),
+    }
 }
 
 fn update(arguments: &str) -> Box<UpdateArgs> {
@@ -83,14 +94,20 @@ fn service_create_gives_the_job_of_job_add() {
         ("--health-cmd true --health-start-period 9s a/b", "a/b 1 --health-cmd true --health-start-period 9s"),
         ("--mount type=tmpfs,dst=/t,tmpfs-size=1m --secret s a/b", "a/b 1 --mount type=tmpfs,dst=/t,tmpfs-size=1m --secret s"),
         ("--network name=blue,alias=db --update-parallelism 1 a/b", "a/b 1 --network name=blue,alias=db --parallel 1"),
+        ("--dns 192.0.2.1 --dns 192.0.2.2 --dns 192.0.2.1 a/b", "a/b 1 --dns 192.0.2.1 --dns 192.0.2.2 --dns 192.0.2.1"),
+        ("--secret b --secret a --config z a/b", "a/b 1 --secret b --secret a --config z"),
+        ("--constraint node.labels.gpu== a/b", "a/b 1 --require gpu="),
     ] {
-        let Ok(Command::Service(Deferred(ServiceCommand::Swarm(SwarmServiceCommand::Create(args))))) =
-            parse(&format!("service create {flags}"))
-        else {
-            panic!("{flags} is not valid for service create")
-        };
-        assert_eq!(args.definition().unwrap(), added(expected), "{flags}");
+        assert_eq!(create(flags).definition().unwrap(), added(expected), "{flags}");
     }
+}
+
+#[test]
+fn service_create_requests_its_name_image_and_count() {
+    let request = create("--name web --replicas 5 --dry-run alpine").request().unwrap();
+    assert_eq!(request.name.unwrap().as_str(), "web");
+    assert_eq!((request.base.as_str(), request.count, request.dry_run), ("alpine:latest", 5, true));
+    assert!(create("-d a/b").wait.change().detach && !create("--detach=false a/b").wait.change().detach);
 }
 
 #[test]
@@ -117,7 +134,7 @@ fn service_update_sends_the_request_of_job_upgrade() {
         ("--publish-rm 80", "--publish-rm=8080/tcp"),
         ("--publish-rm 80 --publish-rm 53/udp", "--publish-rm 8080 --publish-rm 53/udp"),
         ("--publish-add 53:54/udp --publish-add 80", "-p 53:54/udp -p 80"),
-        ("--constraint-rm node.labels.zone==a", "--reset=require --require=disk=ssd"),
+        ("--constraint-rm node.labels.zone==a", "--reset=require --require=disk=ssd --require gpu="),
         ("--constraint-add node.labels.zone==b --constraint-add node.hostname==s3", "--require zone=b --on s3"),
         ("--constraint-rm node.hostname==s1", "--on s2"),
         ("--args '-v x' --limit-memory 0", "--reset=memory -- -v x"),
@@ -129,6 +146,11 @@ fn service_update_sends_the_request_of_job_upgrade() {
         ("--secret-rm a --secret-add b", "--secret-rm a --secret-add b"),
         ("--host-add db:192.0.2.2 --cap-add chown", "--add-host db:192.0.2.2 --cap-add chown"),
         ("--restart-condition none", "--restart no"),
+        ("--mount-add src=v,dst=/data/", "--mount src=v,dst=/data/"),
+        ("--publish-rm 80 --publish-rm 53/udp --publish-add 81:81", "--publish-rm 8080 --publish-rm 53/udp -p 81:81"),
+        ("--limit-memory 0 --limit-cpu 2", "--reset memory --cpu 2"),
+        ("--log-driver local", "--log-driver local"),
+        ("--log-opt max-size=-1 --log-opt max-file=4", "--log-opt max-size=-1 --log-opt max-file=4"),
     ] {
         let Ok(Command::Job(Deferred(JobCommand::Upgrade(args)))) = parse(&format!("job upgrade web {expected}")) else {
             panic!("{expected} is not valid for job upgrade")
@@ -140,8 +162,16 @@ fn service_update_sends_the_request_of_job_upgrade() {
 
 #[test]
 fn a_reservation_of_zero_reserves_nothing() {
-    let edit = update("--reserve-memory 0").request(&current()).unwrap().edit.unwrap();
+    let edit = update("--reserve-memory 0").request(&added("a/b 1 --memory 1G")).unwrap().edit.unwrap();
     assert_eq!(edit.to.template.containers[0].limits.reserved_memory(), Bytes(0));
+}
+
+#[test]
+fn hidden_values_are_not_sent_back() {
+    let hidden = added("a/b 1 -e 'A=(hidden)' -e 'B=(hidden)' -- '(hidden)'");
+    let request = update("--image c/d --env-add A=1").request(&hidden).unwrap();
+    assert!(request.edit.is_none() && request.command.is_none());
+    assert!(request.env.len() == 1 && request.env["A"] == "1");
 }
 
 #[test]
@@ -181,6 +211,8 @@ fn a_refusal_names_the_alternative() {
         ("service create --mode global --replicas 2 a", "leave out --replicas"),
         ("service create --restart-max-attempts 2 a", "replicated-job"),
         ("service create --mount src=v,dst=/v,volume-driver=nfs a", "roost volume create"),
+        ("service create --mount src=a,dst=/v --mount src=b,dst=/v/ a", "mounted twice"),
+        ("service update --mount-add src=a,dst=/v --mount-add type=tmpfs,dst=/v web", "mounted twice"),
         ("service create -e SLOT={{.Task.Slot}} a", "the same value"),
         ("service create --entrypoint 'sh -c' a", "after the image"),
         ("service create -t a", "roost exec"),

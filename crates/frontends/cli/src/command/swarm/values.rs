@@ -98,6 +98,11 @@ pub fn add_hosts(container: &mut ContainerSpec, texts: &[String]) -> Result<()> 
     Ok(())
 }
 
+pub fn add_name_server(container: &mut ContainerSpec, text: &str) -> Result<()> {
+    container.dns.servers.push(parse(text, "an IP address")?);
+    Ok(())
+}
+
 /// Adds a capability to one list, and removes it from the opposite one.
 pub fn add_capability(list: &mut Vec<String>, opposite: &mut Vec<String>, text: &str) -> Result<()> {
     opposite.retain(|name| normalise_capability(name) != normalise_capability(text));
@@ -166,14 +171,13 @@ fn ports(text: &str) -> Result<PublishedPort> {
 /// is then added only if it is not published yet.
 pub fn add_ports(spec: &mut ServiceSpec, text: &str) -> Result<()> {
     let (added, all) = (ports(text)?, &mut spec.endpoint.ports);
-    let mode = all.first().map_or("ingress".to_owned(), |port| port.mode.clone());
     let (is_update, protocol) = (!spec.name.is_empty(), added.protocol.as_str());
     if is_update && added.host != 0 {
         all.retain(|old| old.protocol != protocol || !added.host_ports().contains(old.published, added.protocol));
     }
     for port in added.singles() {
         if !(is_update && port.host == 0 && all.iter().any(|old| old.protocol == protocol && old.target == port.container)) {
-            all.push(describe_port(port, &mode));
+            all.push(describe_port(port, "ingress"));
         }
     }
     Ok(())
@@ -248,8 +252,27 @@ fn constraint(text: &str) -> Result<Option<String>> {
     }
 }
 
-/// Adds a mount in place of any other at its target, and rejects the options that `job add` would ignore.
-pub fn add_mount(container: &mut ContainerSpec, text: &str) -> Result<()> {
+/// Adds mounts in place of those that the job has at their targets. As in Docker, two new mounts cannot have the same target.
+pub fn add_mounts(container: &mut ContainerSpec, texts: &[String]) -> Result<()> {
+    let mut added: Vec<spec::Mount> = Vec::new();
+    for text in texts {
+        let mount = parse_mount(text)?;
+        if added.iter().any(|other| is_at(other, &mount.target)) {
+            return Err(Error::usage(format!("{} is mounted twice: leave one out", mount.target)));
+        }
+        container.mounts.retain(|old| !is_at(old, &mount.target));
+        added.push(mount);
+    }
+    container.mounts.extend(added);
+    Ok(())
+}
+
+fn is_at(mount: &spec::Mount, path: &str) -> bool {
+    mount.target.trim_end_matches('/') == path.trim_end_matches('/')
+}
+
+/// Parses a mount, and rejects the options that `job add` would ignore.
+fn parse_mount(text: &str) -> Result<spec::Mount> {
     for option in text.split(',') {
         let advice = match option.split_once('=').unwrap_or((option, "")) {
             ("volume-driver", "local") | ("bind-propagation", "private" | "rprivate") => continue,
@@ -265,14 +288,13 @@ pub fn add_mount(container: &mut ContainerSpec, text: &str) -> Result<()> {
     if mount.kind == "bind" && !mount.volume.subpath.is_empty() {
         return Err(Error::usage("a subpath is possible only in a named volume: give the whole path as the source"));
     }
-    add(&mut container.mounts, mount, |one| one.target.trim_end_matches('/').to_owned())
+    Ok(mount)
 }
 
 /// Removes the mount at a path or, if there is none, the mounts of a source.
 pub fn remove_mount(spec: &mut ServiceSpec, place: &str) -> Result<()> {
     let mounts = &mut spec.task.container.mounts;
-    let is_found = remove(mounts, |one| one.target.trim_end_matches('/') == place.trim_end_matches('/'))
-        || remove(mounts, |one| !place.is_empty() && one.source == place);
+    let is_found = remove(mounts, |one| is_at(one, place)) || remove(mounts, |one| !place.is_empty() && one.source == place);
     require(is_found, &spec.name, "mount", place)
 }
 
