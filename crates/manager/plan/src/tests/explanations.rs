@@ -1,6 +1,17 @@
 //! Tests of user-facing text: the reasons why an instance waits, and the output of `roost why`.
 
-use super::simulation::{World, world};
+use super::simulation::{World, name, report, world};
+use api::{
+    object::{ObjectKind, ObjectRef},
+    problem::{Problem, ProblemCode},
+    report::{Health, InstanceReport, Phase, Report},
+    resource::{Record, share::Share},
+    volume::{
+        Driver, Storage, Volume,
+        shared_storage::{MountState, SourceReport},
+    },
+};
+use std::sync::Arc;
 
 fn three_servers(commands: &str) -> World {
     let mut world = world("server s1 8G 4 disk=ssd\nserver s2 12G 4\nserver s3 16G 2");
@@ -240,4 +251,43 @@ fn a_problem_follows_a_dependency_to_its_lost_server() {
 fn a_job_that_fits_nowhere_does_not_follow_from_a_lost_server() {
     let world = three_servers("lose s3\njob big 1 memory=64G\nsettle");
     assert_eq!(causes(&world, "big"), ["Unplaced job big"]);
+}
+
+/// Returns a cluster in which the container `app` waits on s1 for the volume `data`. `change` adds to the report of s1.
+fn waiting_for_volume(change: impl FnOnce(&mut Report)) -> World {
+    let mut world = three_servers("container app server=s1 volume=data\nsettle\ntick 20s");
+    let id = world.state.container_plans["app"].placement.as_ref().unwrap().id;
+    let message = Some("volume data is not ready yet".to_owned());
+    let mut own = Report::clone(&world.state.reports["s1"]);
+    own.instances.insert(id, InstanceReport { message, ..report(Phase::Pending, Health::Starting) });
+    change(&mut own);
+    world.state.record_report(Arc::new(own));
+    world
+}
+
+#[test]
+fn a_problem_follows_only_the_workloads_own_volume() {
+    let failed = |volume: &str| {
+        let problem = Problem::new(ProblemCode::VolumeFailed).with_object(ObjectRef::new(ObjectKind::Volume, volume));
+        waiting_for_volume(|own| own.add_problem(problem.with_detail("no disk")))
+    };
+    assert_eq!(causes(&failed("data"), "app"), ["Blocked container app", "VolumeFailed volume data"]);
+    assert_eq!(causes(&failed("other"), "app"), ["Blocked container app"]);
+}
+
+#[test]
+fn a_problem_follows_a_mount_to_the_lost_server_of_its_share() {
+    let failed = SourceReport { mount: MountState::Failed("timed out".to_owned()), ..SourceReport::default() };
+    let mut world = waiting_for_volume(|own| own.shared.extend([(name("files"), failed)]));
+    let share: Share = api::json::from_value(serde_json::json!({"server": "s2", "path": "/srv/files"})).unwrap();
+    let now = world.now;
+    let record =
+        Record { name: name("files"), generation: 1, created: now, changed: now, spec: share.into(), history: Vec::new() };
+    world.state.records.insert(Arc::new(record));
+    let storage = Storage { driver: Driver::Nfs, source: Some(name("files")), ..Storage::default() };
+    world.state.volumes.insert("data".to_owned(), Arc::new(Volume { name: "data".to_owned(), storage, ..Volume::default() }));
+    world.run("lose s2");
+    let expected = ["Blocked container app", "MountFailed share files", "PartDown share files", "ServerLost server s2"];
+    assert_eq!(causes(&world, "app"), expected);
+    assert_eq!(causes(&world, "files"), expected[2..]);
 }

@@ -119,6 +119,9 @@ fn a_volume_that_the_lost_changes_have_deleted_is_a_conflict() {
             (found.reason.as_str(), running(cluster.server(2))),
             ("volume data is recorded on s2, but s2 does not have it", vec![])
         );
+        let why: Value = cluster.root.get(&format!("{}/app", path::WHY)).await.unwrap();
+        let cause = &why["problem"]["cause"];
+        assert_eq!((&cause["code"], &cause["object"]["name"]), (&json!("data_conflict"), &json!("data")), "{why}");
         let choice = json!({ "ids": [found.conflict.id], "keep": "recorded" });
         cluster.send(Method::POST, path::CLUSTER_RESOLVE_CONFLICTS, choice).await.unwrap();
         cluster.advance(15 * SECOND).await;
