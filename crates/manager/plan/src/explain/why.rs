@@ -207,7 +207,7 @@ fn explain_placed(view: &ClusterView<'_>, display: &str, one: &Placement, found:
 
 /// Whether an instance's message is about a data conflict that holds it. The explanation lists such conflicts separately.
 fn reports_hold(view: &ClusterView<'_>, one: &Placement) -> bool {
-    view.report(one).is_some_and(|report| report.message.is_some())
+    view.report(one).is_some_and(|report| report.phase == Phase::Pending && report.message.is_some())
         && crate::storage::conflicts::holding(view.state, &[one]).is_some()
 }
 
