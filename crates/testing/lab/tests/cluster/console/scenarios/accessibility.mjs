@@ -39,6 +39,8 @@ async function checkMenu(tab) {
 }
 
 await addExamples();
+// The instance of a run is removed a minute after its end, so the crawl must not choose it as its example of a container.
+await until("the run's instance is removed", async () => (await json("ls")).every(({ name }) => !name.startsWith("invoices-")), 120);
 await scenario(async (tab) => {
   const fits = () => until("no horizontal scrolling", async () => (await tab.all("html", "scrollWidth"))[0] <= PHONE.width, 3);
   await tab.signIn();
