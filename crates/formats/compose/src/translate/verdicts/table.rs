@@ -122,7 +122,12 @@ const SERVICE_DETAILS: &[(&str, Verdict)] = &[
     ("secrets.*.source secrets.*.target secrets.*.uid secrets.*.gid secrets.*.mode", WORKS),
     ("depends_on.*.condition", Supported("`service_completed_successfully` makes the dependency a task.")),
     ("depends_on.*.required", Supported("An optional dependency is waited for if its profile is active.")),
-    ("depends_on.*.restart", Supported("`restart` and `up` restart the service after its dependency.")),
+    (
+        "depends_on.*.restart",
+        Supported(
+            "`restart` and `up` restart the service after its dependency. An `up` that names services restarts only those that it applies.",
+        ),
+    ),
     ("devices.*.source devices.*.target devices.*.permissions env_file.*.path env_file.*.required env_file.*.format", WORKS),
     ("gpus.*.count gpus.*.device_ids", WORKS),
     ("gpus.*.capabilities gpus.*.driver gpus.*.options", DEVICE_DETAILS),
