@@ -66,18 +66,16 @@ fn limits_reach_the_kernel(lab: &Lab) {
 
 fn disk_io_is_throttled_and_device_rules_apply(lab: &Lab) {
     let disk = disk(lab);
-    let write = "dd if=/dev/zero of=/x bs=512k count=6 oflag=direct 2>/dev/null && echo written";
-    let took = |flags: &str| {
+    let took = |flags: &str, blocks: &str| {
         let begun = base::env::instant();
-        assert_eq!(run_script(lab, flags, write), "written");
+        assert_eq!(run_script(lab, flags, &format!("dd if=/dev/zero of=/x {blocks} oflag=direct 2>/dev/null && echo ok")), "ok");
         begun.elapsed()
     };
-    let free = took("");
-    let held = took(&format!("--device-write-bps {}:1mb", disk.display()));
-    assert!(held > Duration::from_millis(1800) && held > free, "3M at 1M a second took {held:?}, and {free:?} without a limit");
-    // The kernel may split each write into several operations.
-    let counted = took(&format!("--device-write-iops {}:60 --device-read-iops {0}:1000", disk.display()));
-    assert!(counted > free, "60 writes a second took {counted:?}, and {free:?} without a limit");
+    // Load on the machine can lengthen any run, so a run is compared with the time that its limit implies, and not with another.
+    let held = took(&format!("--device-write-bps {}:1mb", disk.display()), "bs=512k count=6");
+    assert!(held > Duration::from_millis(1800), "3M at 1M a second took {held:?}");
+    let counted = took(&format!("--device-write-iops {}:20 --device-read-iops {0}:1000", disk.display()), "bs=4k count=60");
+    assert!(counted > Duration::from_millis(1800), "60 writes at 20 a second took {counted:?}");
     let no_disk = shell(lab, "docker run --rm --device-read-bps /dev/null:1mb stand-in true").run().assert_code(125).stderr;
     assert!(no_disk.contains("/dev/null is not a disk"), "{no_disk}");
     // Only some I/O schedulers support weights. With the others, the container must fail with an error instead of running without
