@@ -1,6 +1,7 @@
 //! Tests the built-in registry with Debian's image tools and with plain HTTP requests.
 
 use lab::{Background, Lab, OUTSIDE, Output, RootFs, TestCommand, eventually};
+use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use std::{path::PathBuf, process::Command, time::Duration};
 
@@ -460,6 +461,24 @@ fn fifty_pushes_at_once_lose_nothing() {
     }
     fixture.lab.ok(&["run", "-d", "c1", &name(49)]);
     assert_eq!(read_marker(&fixture.lab, "c1"), "web\n");
+    an_upload_waits_for_a_stalled_agent(&fixture);
+}
+
+fn an_upload_waits_for_a_stalled_agent(fixture: &Fixture) {
+    let digest = sha256(&fixture.lab, b"late");
+    let begun = fixture.request("/v2/late/blobs/uploads/", &["-X", "POST"]).assert_status(202);
+    let finish = format!("{}?digest={digest}", begun.header("Location").unwrap());
+    let agent = fixture.lab.roost_process("s1", "agent").unwrap();
+    agent.signal(Signal::SIGSTOP);
+    std::thread::scope(|scope| {
+        // The stall outlasts the manager's timeout of 5 s for a TLS handshake.
+        scope.spawn(|| {
+            std::thread::sleep(Duration::from_secs(7));
+            agent.signal(Signal::SIGCONT);
+        });
+        fixture.request(&finish, &["-X", "PUT", "--data-binary", "late"]).assert_status(201);
+    });
+    assert_eq!(fixture.request(&format!("/v2/late/blobs/{digest}"), &[]).assert_status(200).body, "late");
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Serves blobs from the manager's content store, or from the first other server that has them.
 
-use super::{DIGEST, Reply, forward, request};
+use super::{DIGEST, Reply, for_agent, forward, forward_to_own, own_agent, request};
 use api::{
     image::registry::{MANIFEST_MAX, OciError},
     path::{BLOBS, segment},
@@ -20,10 +20,11 @@ pub async fn get(sources: Vec<BlobSource>, digest: &str, incoming: Request) -> R
     for BlobSource { agent, is_own } in sources {
         let mut again = request(incoming.method().clone(), &path)?;
         *again.headers_mut() = incoming.headers().clone();
-        let mut answer = match forward(&agent, again, &path).await {
-            Ok(answer) => answer,
-            Err(refusal) if is_own => return Err(refusal.into()),
-            Err(_) => continue,
+        let mut answer = if is_own {
+            own_agent::forward(&agent, for_agent(again, &path)?).await?
+        } else {
+            let Ok(answer) = forward(&agent, again, &path).await else { continue };
+            answer
         };
         if answer.status() != StatusCode::NOT_FOUND {
             if let (Ok(value), Ok(tag)) = (HeaderValue::try_from(digest), HeaderValue::try_from(format!("\"{digest}\""))) {
@@ -53,13 +54,13 @@ pub async fn may_use(registry: &Registry, caller: &RegistryCaller, digest: &str)
 
 /// Handles `DELETE` of a blob.
 pub async fn delete(registry: &Registry, digest: &str, incoming: Request) -> Reply {
-    Ok(forward(&registry.own_agent()?, incoming, &format!("{BLOBS}/{}", segment(digest))).await?)
+    Ok(forward_to_own(registry, incoming, &format!("{BLOBS}/{}", segment(digest))).await?)
 }
 
 /// Whether the manager's server has the blob. Asking also protects the blob from pruning for a while.
 pub async fn has_local_blob(registry: &Registry, digest: &str) -> Result<bool, OciError> {
     let path = format!("{BLOBS}/{}", segment(digest));
-    let answer = forward(&registry.own_agent()?, request(Method::HEAD, &path)?, &path).await?;
+    let answer = forward_to_own(registry, request(Method::HEAD, &path)?, &path).await?;
     Ok(answer.status().is_success())
 }
 

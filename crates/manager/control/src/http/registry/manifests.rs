@@ -1,6 +1,6 @@
 //! Serves and receives the registry's manifests.
 
-use super::{DIGEST, Reply, blobs, copies, location_response, route::Reference};
+use super::{DIGEST, Reply, blobs, copies, location_response, own_agent, route::Reference};
 use api::{
     image::registry::{Code, HeldManifest, MANIFEST_MAX, OciError},
     path,
@@ -11,7 +11,7 @@ use axum::{
     http::{HeaderName, HeaderValue, Method, StatusCode, header},
     response::{IntoResponse, Response},
 };
-use service::images::registry::{PushedManifest, Registry, RegistryCaller, referenced_digests, registry_error};
+use service::images::registry::{PushedManifest, Registry, RegistryCaller, referenced_digests};
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeSet;
 
@@ -77,7 +77,7 @@ pub async fn put(
     }
     let onward = Request::builder().method(Method::POST).uri(path::MANIFESTS).header(header::CONTENT_TYPE, kind);
     let onward = onward.body(Body::from(bytes)).map_err(|error| OciError::new(Code::Unknown, error.to_string()))?;
-    let answer = registry.own_agent()?.forward(onward).await.map_err(registry_error)?;
+    let answer = own_agent::forward(&registry.own_agent()?, onward).await?;
     if !answer.status().is_success() {
         return Ok(answer);
     }

@@ -9,6 +9,7 @@ mod copies;
 mod follower;
 mod lists;
 mod manifests;
+mod own_agent;
 mod ports;
 mod uploads;
 
@@ -94,6 +95,11 @@ async fn handle(State(registry): State<Registry>, request: Request) -> Response 
     let challenged = |refusal| ([(header::WWW_AUTHENTICATE, CHALLENGE)], RegistryError(refusal)).into_response();
     let mut response = match authorise_and_serve(&registry, request).await {
         Err(RegistryError(refusal)) if refusal.code == Code::Unauthorized => challenged(refusal),
+        // Few clients print the body of such a response.
+        Err(RegistryError(error)) if error.code == Code::Unknown => {
+            tracing::warn!(error = error.message, "a request to the registry failed");
+            RegistryError(error).into_response()
+        }
         other => other.into_response(),
     };
     response.headers_mut().insert(VERSION.0, VERSION.1);
@@ -181,6 +187,16 @@ fn unsupported(method: &Method, path: &str) -> OciError {
 
 /// Forwards a request to an agent under another path.
 async fn forward(agent: &wire::client::Client, request: Request, path: &str) -> Result<Response, OciError> {
+    agent.forward(for_agent(request, path)?).await.map_err(registry_error)
+}
+
+/// Like [`forward`], to the agent on the manager's server.
+async fn forward_to_own(registry: &Registry, request: Request, path: &str) -> Result<Response, OciError> {
+    own_agent::forward(&registry.own_agent()?, for_agent(request, path)?).await
+}
+
+/// Returns a client's request as an agent receives it.
+fn for_agent(request: Request, path: &str) -> Result<Request, OciError> {
     let (mut parts, body) = request.into_parts();
     parts.uri = path.parse().map_err(|_| OciError::new(Code::NameInvalid, format!("{path:?} is not a valid path")))?;
     // Tokens must not reach the agent.
@@ -191,7 +207,7 @@ async fn forward(agent: &wire::client::Client, request: Request, path: &str) -> 
     {
         parts.headers.insert(CALLER_HEADER, caller);
     }
-    agent.forward(Request::from_parts(parts, body)).await.map_err(registry_error)
+    Ok(Request::from_parts(parts, body))
 }
 
 /// Builds a request without a body.

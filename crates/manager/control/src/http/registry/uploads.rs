@@ -1,7 +1,7 @@
 //! Blob uploads. The agent on the manager's server receives the data; this module forwards the requests and sets the `Location`
 //! URLs for clients.
 
-use super::{Reply, blobs, forward, location_response, request};
+use super::{Reply, blobs, forward_to_own, location_response, request};
 use api::{
     image::registry::{Code, OciError},
     path::{UPLOADS, segment},
@@ -58,7 +58,7 @@ pub async fn start(registry: &Registry, caller: &RegistryCaller, name: &str, inc
             return Ok(location_response(StatusCode::CREATED, &format!("/v2/{name}/blobs/{digest}"), Some(&digest)));
         }
     }
-    let begun = forward(&registry.own_agent()?, request(Method::POST, UPLOADS)?, UPLOADS).await?;
+    let begun = forward_to_own(registry, request(Method::POST, UPLOADS)?, UPLOADS).await?;
     let upload = begun.headers().get("docker-upload-uuid").and_then(|upload| upload.to_str().ok()).map(str::to_owned);
     let Some(id) = upload.filter(|_| begun.status().is_success()) else { return Ok(begun) };
     let upload = Upload { name, id: &id };
@@ -85,14 +85,14 @@ pub async fn continue_upload(registry: &Registry, upload: Upload<'_>, incoming: 
         return finish(registry, upload, &query.digest.ok_or_else(missing)?, incoming).await;
     }
     let gone = incoming.method() == Method::DELETE;
-    let answer = forward(&registry.own_agent()?, incoming, &format!("{UPLOADS}/{}", segment(upload.id))).await?;
+    let answer = forward_to_own(registry, incoming, &format!("{UPLOADS}/{}", segment(upload.id))).await?;
     Ok(if answer.status().is_success() && !gone { with_location(answer, &upload.location()) } else { answer })
 }
 
 async fn finish(registry: &Registry, upload: Upload<'_>, digest: &str, incoming: Request) -> Reply {
     let digest = super::route::parse_digest(digest)?;
     let path = format!("{UPLOADS}/{}?digest={}", segment(upload.id), segment(&digest));
-    let answer = forward(&registry.own_agent()?, incoming, &path).await?;
+    let answer = forward_to_own(registry, incoming, &path).await?;
     if !answer.status().is_success() {
         return Ok(answer);
     }
