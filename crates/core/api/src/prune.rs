@@ -15,10 +15,13 @@ pub const PATH: &str = "/v1/prune";
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PruneRequest {
-    /// Removes the stopped containers that belong to no job, with their files.
+    /// Removes the stopped containers that belong to no job, stack, app or backup, with their files.
     #[serde(default)]
     pub containers: bool,
-    /// Deletes the volumes that nothing mounts when the prune starts, with their data and snapshots.
+    /// Keeps system containers, and the containers whose own files include anonymous volumes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keep_container_volumes: bool,
+    /// Deletes the volumes that nothing mounts, owns or retains when the prune starts, with their data and snapshots.
     #[serde(default)]
     pub volumes: bool,
     /// What to remove of the images. Default: nothing.

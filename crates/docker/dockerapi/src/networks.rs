@@ -158,7 +158,7 @@ fn is_idle(ContainerDetail { view, .. }: &ContainerDetail) -> bool {
 }
 
 /// Returns the templates to which jobs can be rolled back. A prune keeps what they use.
-pub async fn past_templates(client: &Client) -> Result<Vec<Arc<PodTemplate>>> {
+async fn past_templates(client: &Client) -> Result<Vec<Arc<PodTemplate>>> {
     let jobs: Vec<JobView> = client.get_list(path::JOBS).await?;
     Ok(jobs.into_iter().flat_map(|job| job.spec.history).map(|past| past.template).collect())
 }

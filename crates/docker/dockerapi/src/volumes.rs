@@ -7,7 +7,6 @@ use crate::{
 };
 use api::{
     Error, Kind, Name, Result, path,
-    prune::{PruneRequest, PruneResponse},
     view::{ChangeSummary, VolumeView},
     volume::{
         Storage,
@@ -18,7 +17,10 @@ use axum::http::StatusCode;
 use dockermap::volume::{self, CREATE_FIELDS, CreateRequest, DockerVolume};
 use futures_util::{StreamExt as _, stream};
 use serde_json::{Value, json};
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 use wire::client::Client;
 
 /// How long a list waits for the servers to report the paths of their volumes. It leaves the others empty.
@@ -32,7 +34,7 @@ pub const ROUTES: &[Route] = &[
     route!("POST /volumes/create", create).body(CREATE_FIELDS).note("the volume is on the server that gets the request"),
     route!("DELETE /volumes/{name}", delete),
     route!("POST /volumes/prune", prune)
-        .note("it covers all servers, keeps replicated volumes and those of stacks, and does not measure the freed space"),
+        .note("it covers all servers, keeps replicated, owned and retained volumes, and does not measure the freed space"),
     Route::refused("PUT /volumes/{name}", "there are no CSI plugins, and `roost volume set` changes a volume"),
 ];
 
@@ -43,6 +45,11 @@ fn path_of(name: &str, server: Option<&Name>) -> String {
 
 async fn views(client: &Client) -> Result<Vec<VolumeView>> {
     client.get(path::VOLUMES).await
+}
+
+/// Returns the volumes that nothing mounts, owns or retains.
+async fn dangling_views(client: &Client) -> Result<Vec<VolumeView>> {
+    client.get(&format!("{}?dangling=true", path::VOLUMES)).await
 }
 
 /// Finds a volume. If several servers have one of this name, it is that of the caller's server.
@@ -91,8 +98,13 @@ async fn list(call: Call) -> Reply {
     let (filters, client) = (call.filters("dangling driver label name")?, call.client());
     let (names, dangling) = (filters.name_pattern()?, filters.boolean("dangling")?);
     let (mut rows, mut requests) = (Vec::<DockerVolume>::new(), Vec::new());
-    for view in views(client).await? {
-        let (is_unused, path, index) = (view.used_by.is_empty(), path_of(&view.name, view.server.as_ref()), rows.len());
+    let unused = if dangling.is_some() { dangling_views(client).await? } else { Vec::new() };
+    let all = views(client).await?;
+    // Docker's clients know a volume only by its name, so it is dangling only if that is true on every server.
+    let is_dangling = |view: &VolumeView| unused.iter().any(|one| one.name == view.name && one.server == view.server);
+    let used = BTreeSet::from_iter(all.iter().filter(|view| !is_dangling(view)).map(|view| view.name.clone()));
+    for view in all {
+        let (is_unused, path, index) = (!used.contains(&view.name), path_of(&view.name, view.server.as_ref()), rows.len());
         let row = DockerVolume::from_view(view, None);
         let passes = filters.matches(&row.labels, |key, value| match key {
             "dangling" => dangling == Some(is_unused),
@@ -142,18 +154,12 @@ async fn prune(call: Call) -> Reply {
     const ANONYMOUS_ONLY_VERSION: u32 = 42;
     let (filters, client, mut deleted) = (call.filters("all label label!")?, call.client(), Vec::new());
     let includes_named = filters.boolean("all")?.unwrap_or(call.version < ANONYMOUS_ONLY_VERSION);
-    // Roost's own prune knows which volumes are still needed.
-    let request = PruneRequest { volumes: true, force: true, ..PruneRequest::default() };
-    let trial: PruneResponse = client.post(&format!("{}?dry_run=true", api::prune::PATH), &request).await?;
-    let (mut unused, past) = (trial.expected.unwrap_or_default().volumes, crate::networks::past_templates(client).await?);
-    unused.retain(|one| past.iter().flat_map(|template| template.volumes()).all(|name| name != one.name));
-    for view in views(client).await? {
+    for view in dangling_views(client).await? {
         let labels = view.record.as_ref().map(|record| record.labels.clone()).unwrap_or_default();
         let is_selected = (includes_named || volume::is_anonymous(&view.name)) && filters.matches(&labels, |_, _| true);
-        let is_unused = unused.iter().any(|one| one.name == view.name && one.server == view.server && one.error.is_none());
-        if is_selected && is_unused && volume::is_prunable(&view) {
+        if is_selected && volume::is_prunable(&view) {
             match remove_from(client, &view.name, view.server.as_ref()).await {
-                Err(error) if matches!(error.kind, Kind::Conflict | Kind::NotFound) => {}
+                Err(error) if matches!(error.kind, Kind::Conflict | Kind::NotFound | Kind::Unreachable) => {}
                 outcome => deleted.push(outcome.map(|()| view.name)?),
             }
         }

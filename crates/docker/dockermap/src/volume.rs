@@ -79,12 +79,11 @@ pub fn is_anonymous(name: &str) -> bool {
     name.len() == identifier::LENGTH && identifier::is_prefix(name)
 }
 
-/// Whether a prune may delete a volume that nothing uses. As in Docker, it must be a plain directory without options. It must not
-/// belong to a stack or a job either.
+/// Whether Docker's prune asks for a volume that nothing owns. As in Docker, it must be a plain directory without options. The
+/// volume of a deleted job's slot is left for the next job of that name.
 pub fn is_prunable(view: &VolumeView) -> bool {
-    let has_owner = view.metadata.as_ref().is_some_and(|metadata| metadata.owner.is_some());
     Slot::from_volume_name(&view.name).is_none()
-        && view.record.as_ref().is_none_or(|own| !has_owner && own.storage.driver == Driver::Dir && own.replication.is_none())
+        && view.record.as_ref().is_none_or(|own| own.storage.driver == Driver::Dir && own.replication.is_none())
 }
 
 #[cfg(test)]

@@ -40,21 +40,32 @@ pub async fn create(call: Call) -> Reply {
     warnings.extend(networks.connect(&mut draft.spec, request.network_mode(), endpoints)?);
     draft.spec.server = draft.spec.template.labels.get(SERVER_LABEL).map(|server| server.parse()).transpose()?;
     refer_to_others(client, &request, &mut draft).await?;
-    if draft.spec.server.is_none() && (draft.uses_its_server() || has_only_new_volumes(client, &draft).await) {
+    draft.name_volumes(&image.config, || identifier::of_bytes(&random_bytes::<32>()));
+    let is_near = draft.spec.server.is_none() && (draft.uses_its_server() || has_only_new_volumes(client, &draft).await);
+    if is_near {
         draft.spec.server = Some(call.caller.server.clone());
     }
-    draft.name_volumes(&image.config, || identifier::of_bytes(&random_bytes::<32>()));
+    let may_follow_volumes = is_near && !draft.needs_its_server() && draft.spec.template.volumes().next().is_some();
     for mount in &request.host_config.mounts {
         if !mount.volume_options.labels.is_empty() && !mount.source.is_empty() {
             volumes::ensure(&call.caller, &mount.source, &mount.volume_options.labels).await?;
         }
     }
-    let changed = store(client, &mut draft, &name).await?;
+    let changed = match store(client, &mut draft, &name).await {
+        // The manager refuses the client's server if the data of a volume is on another one.
+        Err(error) if error.kind == Kind::NotPlaced && may_follow_volumes => {
+            draft.spec.server = None;
+            store(client, &mut draft, &name).await?
+        }
+        stored => stored?,
+    };
     let view: ContainerView = client.get(&format!("{}/{}", path::CONTAINERS, draft.spec.name)).await?;
     if view.id.is_none() {
         client.delete::<(), ChangeSummary>(&lookup::path(&view), &()).await?;
         return Err(Error::not_placed(format!("no server can run {name}: {}", view.message.unwrap_or_default())));
     }
+    let elsewhere = view.server.as_ref().filter(|server| is_near && draft.uses_its_server() && **server != call.caller.server);
+    warnings.extend(elsewhere.map(|server| format!("{name} runs with its volumes on {server}, and publishes its ports there")));
     warnings.extend(draft.warnings.into_iter().chain(changed.warnings.into_iter().map(|warning| warning.message)));
     reply::created(&json!({ "Id": identifier::of_container(&view), "Warnings": warnings }))
 }
@@ -80,7 +91,7 @@ async fn refer_to_others(client: &Client, request: &CreateRequest, draft: &mut D
     Ok(())
 }
 
-/// Whether the container mounts named volumes, of which none exists. They then go to the client's server, where a later container
+/// Whether the container mounts volumes, of which none exists. They then go to the client's server, where a later container
 /// with a published port can mount them too.
 async fn has_only_new_volumes(client: &Client, draft: &Draft) -> bool {
     let paths = Vec::from_iter(draft.spec.template.volumes().map(|name| format!("{}/{}", path::VOLUMES, path::segment(name))));

@@ -40,6 +40,6 @@ pub const ROUTES: &[Route] = &[
     route!("POST /containers/{id}/rename", lifecycle::rename),
     route!("DELETE /containers/{id}", removal::remove).refusing(&[("link", "a link is removed with the container that has it")]),
     route!("POST /containers/prune", removal::prune)
-        .note("it keeps system containers, and those of jobs, stacks and managed services"),
+        .note("it keeps system containers, those with anonymous volumes from `roost run`, and those that something owns"),
     Route::refused("* /containers/{id}/checkpoints", NO_CHECKPOINTS),
 ];

@@ -12,7 +12,7 @@ use crate::{
 };
 use api::{
     Error, Kind, Result,
-    spec::ContainerKind,
+    prune::{PruneRequest, PruneResponse},
     view::{ChangeSummary, ContainerView, InstanceState},
 };
 use axum::http::StatusCode;
@@ -50,14 +50,16 @@ pub async fn remove(call: Call) -> Reply {
 pub async fn prune(call: Call) -> Reply {
     let filters = call.filters("label label! until")?;
     let (until, mut removed, mut reclaimed) = (filters.until(now())?, Vec::new(), 0);
+    // Docker's prune of containers deletes no volumes, not even anonymous ones.
+    let request = PruneRequest { containers: true, keep_container_volumes: true, ..PruneRequest::default() };
+    let trial: PruneResponse = call.client().post(&format!("{}?dry_run=true", api::prune::PATH), &request).await?;
+    let covered = trial.expected.unwrap_or_default().containers;
     for one in lookup::all(call.client()).await? {
         let view = &one.view;
-        let is_standalone = view.job.is_none() && view.metadata.as_ref().is_some_and(|metadata| metadata.owner.is_none());
-        let is_eligible = is_standalone && view.kind == ContainerKind::App && view.created < Some(until);
-        if !is_eligible
-            || !matches!(view.state, InstanceState::Stopped | InstanceState::Exited | InstanceState::Failed)
-            || !filters.matches(&shown(&one).labels, |_, _| true)
-        {
+        let is_covered = covered.iter().any(|own| own.name == view.name && own.error.is_none());
+        let is_down = matches!(view.state, InstanceState::Stopped | InstanceState::Exited | InstanceState::Failed);
+        let is_eligible = is_covered && is_down && view.created < Some(until);
+        if !is_eligible || !filters.matches(&shown(&one).labels, |_, _| true) {
             continue;
         }
         let size = written(call.client(), view).await;

@@ -187,14 +187,18 @@ impl Draft {
 
     /// Whether the container uses ports, paths, devices or namespaces of its server.
     pub fn uses_its_server(&self) -> bool {
+        !self.spec.template.publish.is_empty() || self.needs_its_server()
+    }
+
+    /// Whether the container uses paths, devices or namespaces of its server. Unlike a port, these are different on another one.
+    pub fn needs_its_server(&self) -> bool {
         let template = &self.spec.template;
         let uses = |one: &ContainerTemplate| {
             one.rights.privileged
                 || !(one.rights.devices.is_empty() && one.rights.described.is_empty())
                 || one.mounts.iter().any(|mount| mount.source.starts_with('/'))
         };
-        !template.publish.is_empty()
-            || template.network == NetworkMode::Host
+        template.network == NetworkMode::Host
             || template.shared != HostNamespaces::default()
             || template.naming.hosts.iter().any(|host| host.address.is_none())
             || template.containers.iter().any(uses)

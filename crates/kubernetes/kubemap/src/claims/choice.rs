@@ -2,7 +2,7 @@
 
 use api::Name;
 use api::spec::PlacementRules;
-use plan::storage::locality::holders;
+use plan::storage::inventory::holders;
 use plan::storage::volume::{accessible_from, external};
 
 use super::supply::{candidates, class_of};

@@ -86,6 +86,14 @@ impl<'a> Claim<'a> {
         self.is_bound && !self.is_terminating
     }
 
+    /// Whether the data outlives the claim. It does if the claim has lost its PersistentVolume, whose policy is then unknown.
+    pub fn keeps_data(&self, snapshot: Snapshot<'_>) -> bool {
+        match &self.persistent_volume {
+            Some(name) => PersistentVolume::find(snapshot, name).is_none_or(PersistentVolume::is_retained),
+            None => self.is_bound && class_retains(snapshot, self.spec),
+        }
+    }
+
     /// Whether the claim has the volume of a slot, for which the cluster has no record.
     pub fn has_slot_volume(&self) -> bool {
         Slot::from_volume_name(&self.volume).is_some()

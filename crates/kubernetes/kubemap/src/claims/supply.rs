@@ -2,7 +2,7 @@
 
 use api::object::{ObjectKind, ObjectRef};
 use kubeobject::Kind;
-use plan::storage::locality::holders;
+use plan::storage::inventory::holders;
 use serde_json::Value;
 
 use super::{Backing, Claim, PersistentVolume};

@@ -7,7 +7,7 @@ use api::plan::JobPlan;
 use api::spec::JobSpec;
 use api::volume::anonymous::Slot;
 use kubeobject::Kind;
-use plan::storage::locality::holders;
+use plan::storage::inventory::holders;
 use serde_json::{Value, json};
 
 use super::{Claim, PersistentVolume, Supply, supply};

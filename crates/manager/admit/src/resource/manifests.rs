@@ -58,7 +58,7 @@ pub fn is_needed(state: &ClusterState, volume: &str) -> bool {
 /// volume.
 pub fn is_mounted(state: &ClusterState, volume: &str) -> bool {
     // The template of a deleted job is unknown, so each of its instances on a server with the volume counts.
-    let (servers, slot) = (plan::storage::locality::holders(state, volume), Slot::from_volume_name(volume));
+    let (servers, slot) = (plan::storage::inventory::holders(state, volume), Slot::from_volume_name(volume));
     let may_mount = |job: &Name, one: &Placement| match slot.filter(|slot| slot.job == job.as_str()) {
         Some(slot) => slot.number == one.slot,
         None => servers.contains(&one.server) || (servers.is_empty() && slot.is_none()),

@@ -1,5 +1,6 @@
 //! Admission of standalone containers, which belong to no job.
 
+use super::compose;
 use crate::{image, place, references};
 use api::{
     ClusterState, Error, Name, Result, Timestamp,
@@ -65,13 +66,17 @@ pub fn create_near(state: &ClusterState, spec: &ContainerSpec, here: Option<&Nam
     check_placeable(state, prepare_near(state, spec, here, now)?, now)
 }
 
-/// Like [`prepare`], but prefers `here`, the server that the user works on, if nothing else determines the server.
+/// Like [`prepare`], for a container that a user asks for. It is refused on a server that lacks the data of its volumes, which a
+/// restore, a clone or a database's replica would bring along. It prefers `here`, the server that the user works on, if nothing
+/// else determines the server.
 ///
 /// Bind mounts and host addresses refer to that server, so a container that has them must run there. The user also expects
 /// published ports there (`curl localhost:8080`), so a container that publishes ports runs there if it can.
 pub fn prepare_near(state: &ClusterState, spec: &ContainerSpec, here: Option<&Name>, now: Timestamp) -> Result<ContainerSpec> {
     references::check_no_rendered_files(&spec.template)?;
-    let is_held = |volume: &str| !plan::storage::locality::holders(state, volume).is_empty();
+    compose::check_container(state, spec)?;
+    plan::storage::locality::check_chosen_server(state, spec)?;
+    let is_held = |volume: &str| !plan::storage::inventory::holders(state, volume).is_empty();
     let open = spec.server.is_none() && spec.address.is_none() && !spec.template.volumes().any(is_held);
     let Some(here) = here.filter(|_| open) else {
         return prepare(state, spec.clone(), now);

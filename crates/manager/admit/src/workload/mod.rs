@@ -2,6 +2,7 @@
 
 pub mod address;
 pub mod committed_image;
+mod compose;
 pub mod container;
 pub mod image;
 pub mod job;

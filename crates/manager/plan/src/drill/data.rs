@@ -1,13 +1,12 @@
 //! The effects of a server's loss on volumes, shares, pools and images.
 
 use super::{effect::Effect, rehearsal::Rehearsal};
-use crate::storage::{shared, volume::mounting};
-use api::{
-    primitives::name::database_volume,
-    resource::Kind,
-    volume::{Volume, shared_health::StorageState},
+use crate::storage::{
+    inventory::{Inventory, PieceKind, References, Tie},
+    shared,
+    volume::mounting,
 };
-use std::collections::BTreeSet;
+use api::volume::{Volume, shared_health::StorageState};
 
 const VOLUME: &str = "volume";
 
@@ -16,16 +15,16 @@ pub(super) fn effects(rehearsal: &Rehearsal<'_>) -> Vec<Effect> {
     let recorded =
         state.volumes.values().filter(|volume| !volume.deleting).filter_map(|volume| recorded_volume(rehearsal, volume));
     // The data of a database is judged with the database, which may have a replica.
-    let databases: BTreeSet<String> = state.records.of_kind(Kind::Db).map(|record| database_volume(&record.name)).collect();
-    let reported = state.reports.get(rehearsal.server).into_iter().flat_map(|report| &report.usage.volumes);
-    let implicit = reported.filter(|name| !state.volumes.contains_key(*name) && !databases.contains(*name));
-    let implicit = implicit.map(|name| only_copy(rehearsal, name));
+    let reported = Inventory::new(state, References::default()).volumes_on(rehearsal.server).into_iter();
+    let implicit = reported.filter(|piece| matches!(piece.kind, PieceKind::Volume | PieceKind::SlotVolume));
+    let implicit = implicit.filter(|piece| !state.volumes.contains_key(&piece.name));
+    let implicit = implicit.map(|piece| only_copy(rehearsal, &piece.name, piece.has_tie(Tie::Mounts)));
     recorded.chain(implicit).chain(shared_storage(rehearsal)).chain(images(rehearsal)).collect()
 }
 
-fn only_copy(rehearsal: &Rehearsal<'_>, name: &str) -> Effect {
+fn only_copy(rehearsal: &Rehearsal<'_>, name: &str, is_mounted: bool) -> Effect {
     let reason = format!("its only copy is on {}", rehearsal.server);
-    if mounting(rehearsal.before, name).next().is_none() {
+    if !is_mounted {
         return Effect::outage(VOLUME, name, format!("{reason}; nothing mounts it"))
             .fix("make sure that it has a backup, or delete it");
     }
@@ -34,7 +33,8 @@ fn only_copy(rehearsal: &Rehearsal<'_>, name: &str) -> Effect {
 
 fn recorded_volume(rehearsal: &Rehearsal<'_>, volume: &Volume) -> Option<Effect> {
     let (name, server) = (&volume.name, rehearsal.server);
-    if rehearsal.loses_lease(volume) && mounting(rehearsal.before, name).next().is_some() {
+    let is_mounted = || mounting(rehearsal.before, name).next().is_some();
+    if rehearsal.loses_lease(volume) && is_mounted() {
         let effect = Effect::outage(VOLUME, name, "its lease needs the manager, or else every server with a copy");
         return Some(effect.fix("keep its copies on other servers than the manager's"));
     }
@@ -52,7 +52,7 @@ fn recorded_volume(rehearsal: &Rehearsal<'_>, volume: &Volume) -> Option<Effect>
             format!("it fails over to {}, and loses up to {} of writes", chosen.server, chosen.loss),
         ),
         Some(Err(error)) => Effect::outage(VOLUME, name, error.message.clone()).maybe_fix(error.hint.clone()),
-        None if !has_copy => only_copy(rehearsal, name),
+        None if !has_copy => only_copy(rehearsal, name, is_mounted()),
         None if rehearsal.loses_manager() => Effect::outage(VOLUME, name, "it has a copy, but only the manager can fail it over")
             .fix(format!("move it off the manager's server: roost volume move {name} <server>")),
         None => Effect::degraded(VOLUME, name, "it has a copy, and fails over once something mounts it"),

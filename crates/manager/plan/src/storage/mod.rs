@@ -1,7 +1,8 @@
-//! Decisions about stored data: volumes, shared storage, keeping instances with their data, and replicating images.
+//! Decisions about stored data: its inventory, volumes, shared storage, keeping instances with their data, and replicating images.
 
 pub mod conflicts;
 pub(crate) mod image_copies;
+pub mod inventory;
 pub mod locality;
 pub mod shared;
 pub mod volume;

@@ -1,5 +1,6 @@
-//! Users' data: volumes, backups, and conflicts between data and the cluster's record of it.
+//! Users' data: its inventory, volumes, backups, and conflicts between data and the cluster's record of it.
 
 pub mod backups;
 pub mod data_conflicts;
+pub mod inventory;
 pub mod volumes;

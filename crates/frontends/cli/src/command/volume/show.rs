@@ -56,8 +56,12 @@ pub async fn list(client: &Client, VolumeListArgs { format, mut list }: VolumeLi
     let mut rows: Vec<VolumeView> = client.get(path::VOLUMES).await?;
     for PairArg(key, value) in std::mem::take(&mut list.filter) {
         match (key.as_str(), value.as_str()) {
-            ("dangling", "true" | "1") => rows.retain(|row| row.used_by.is_empty()),
-            ("dangling", "false" | "0") => rows.retain(|row| !row.used_by.is_empty()),
+            ("dangling", wanted @ ("true" | "1" | "false" | "0")) => {
+                // The manager of an earlier release ignores the parameter, and lists all volumes.
+                let dangling: Vec<VolumeView> = client.get(&format!("{}?dangling=true", path::VOLUMES)).await?;
+                let is_listed = |row: &VolumeView| dangling.iter().any(|one| one.name == row.name && one.server == row.server);
+                rows.retain(|row| (row.used_by.is_empty() && is_listed(row)) == matches!(wanted, "true" | "1"));
+            }
             ("label", asked) => rows.retain(|row| is_labelled(row, asked)),
             ("driver", "local") => rows.retain(|row| storage(row).driver == Driver::Dir),
             _ => list.filter.push(PairArg(key, value)),

@@ -71,7 +71,9 @@ fn check_new(state: &ClusterState, spec: JobSpec, base: &str) -> Result<NewJob> 
     }
     check_job_name_available(state, &spec.name, base)?;
     check_settings(state, None, &spec)?;
+    super::compose::check_job(state, &spec)?;
     let homes = homes(state, &spec, base)?;
+    plan::storage::locality::check_new_job(state, &spec, &homes)?;
     check_ports(state, &spec)?;
     Ok(NewJob { spec, homes })
 }

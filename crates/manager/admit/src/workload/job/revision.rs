@@ -45,6 +45,7 @@ pub fn upgrade(state: &ClusterState, spec: &JobSpec, request: &UpgradeRequest, n
     let next = NextRevision { number: spec.next_revision(), template, settings };
     let fresh = JobSpec { follow, ..revised(state, spec, next, now) };
     check_changed(state, &current, &fresh)?;
+    plan::storage::locality::check_upgrade(state, &fresh, &current)?;
     if request.rollback.is_none() && fresh.placement.avoid != current.placement.avoid {
         references::check_avoided_exist(state, &fresh)?;
     }
@@ -90,6 +91,7 @@ pub(super) fn check_changed(state: &ClusterState, before: &JobDefinition, fresh:
     plan::autoscale::check_job(state, fresh)?;
     check_settings(state, Some(before), fresh)?;
     plan::storage::locality::check_added_volumes(state, fresh, &before.template)?;
+    plan::storage::locality::check_changed_job(state, fresh, &before.template)?;
     check_ports(state, fresh)
 }
 

@@ -13,7 +13,10 @@ use api::{
     view::VolumeView,
     volume::{Driver, SnapshotCost, Storage, Volume, anonymous::Slot, request::NewVolume},
 };
-use plan::storage::volume::{mounting, servers_of};
+use plan::storage::{
+    inventory::{VolumePlace, volume_names, volume_places},
+    volume::{mounting, servers_of},
+};
 use std::collections::BTreeSet;
 
 /// Returns every volume that is recorded in the cluster's store or that a server has reported.
@@ -23,43 +26,21 @@ pub fn views(state: &ClusterState) -> Vec<VolumeView> {
 
 /// Like [`views`], for the volumes in `scope`.
 pub fn views_in(state: &ClusterState, scope: ProjectScope) -> Vec<VolumeView> {
-    let prefix = scope.project().prefix();
-    let mut names: BTreeSet<&String> = scope.entries(&state.volumes).map(|(name, _)| name).collect();
-    for report in state.reports.values() {
-        let reported = report.usage.volumes.range(prefix.clone()..).take_while(|name| name.starts_with(&prefix));
-        names.extend(reported.filter(|name| scope.contains(name)));
-    }
-    names.into_iter().flat_map(|name| views_named(state, name)).collect()
+    volume_names(state, scope).into_iter().flat_map(|name| views_named(state, name)).collect()
 }
 
 /// Returns all volumes with this name, since each server may have its own. The one recorded in the cluster's store comes first.
 pub fn views_named(state: &ClusterState, name: &str) -> Vec<VolumeView> {
-    let record = state.volumes.get(name).map(AsRef::as_ref);
-    let strays = state.recovery_strays();
-    let view = |server: Option<&Name>, record: Option<&Volume>| {
-        // If the recorded server lacks the volume's data, any volume of this name may have that data. Count those as used too, so
-        // that they are not pruned.
-        let is_meant = record.is_some() || !plan::storage::volume::servers_with_stray_data(state, name).is_empty();
-        let is_there =
-            |servers: BTreeSet<&Name>| is_meant || servers.is_empty() || server.is_some_and(|own| servers.contains(own));
-        let users = mounting(state, name).filter(|(owner, _)| is_there(servers_of(state, *owner)));
-        let kept = strays.iter().filter(|one| one.volumes.contains(name) && (record.is_some() || server == Some(&one.server)));
-        let kept = kept.filter_map(|one| api::report::strays::workload_name(&one.name).parse::<Name>().ok());
-        let used_by = BTreeSet::from_iter(users.map(|(owner, _)| owner.name().clone()).chain(kept)).into_iter().collect();
+    let mut views = Vec::new();
+    for VolumePlace { server, record, users } in volume_places(state, name) {
+        let used_by = BTreeSet::from_iter(users.iter().filter_map(ObjectRef::parsed_name)).into_iter().collect();
         let metadata = match record {
             Some(_) => state.metadata_of(&ObjectRef::new(ObjectKind::Volume, name)),
             None => server.and_then(|server| derived_metadata(state, name, server)),
         };
-        VolumeView { name: name.to_owned(), server: server.cloned(), used_by, record: record.cloned(), metadata }
-    };
-    let is_recorded = |server| record.is_some_and(|record| record.holder.is_none() || record.servers().contains(server));
-    let reported = state.reports.values().filter(|report| report.usage.volumes.contains(name)).map(|report| &report.server);
-    let others = reported.filter(|server| state.servers.contains_key(*server) && !is_recorded(*server));
-    record
-        .map(|record| view(record.holder.as_ref(), Some(record)))
-        .into_iter()
-        .chain(others.map(|server| view(Some(server), None)))
-        .collect()
+        views.push(VolumeView { name: name.to_owned(), server: server.cloned(), used_by, record: record.cloned(), metadata });
+    }
+    views
 }
 
 /// Derives the metadata of a volume without a record from that of its server, and from the creation time that the server

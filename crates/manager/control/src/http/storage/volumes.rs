@@ -31,6 +31,7 @@ use wire::server::{Body, Json};
 /// The OpenAPI operations of the volume routes.
 pub const OPERATIONS: &[Operation] = &[
     op::get("/v1/volumes", "list_volumes", "List named volumes, with the containers and jobs that use them")
+        .query::<VolumeListQuery>()
         .json_response::<Vec<VolumeView>>(),
     op::post("/v1/volumes", "create_volume", "Create a volume")
         .query::<DryRun>()
@@ -95,6 +96,14 @@ pub fn routes() -> Router<ApiState> {
         .route(path::AGENT_LEASES, post(renew))
 }
 
+/// The query parameters of the list of volumes.
+#[derive(Deserialize, JsonSchema)]
+struct VolumeListQuery {
+    /// List only the volumes that nothing mounts, owns or retains.
+    #[serde(default)]
+    dangling: bool,
+}
+
 /// The query parameters that choose among volumes with the same name.
 #[derive(Deserialize, JsonSchema)]
 #[schemars(rename = "On")]
@@ -141,8 +150,12 @@ async fn import(
     Ok(Json(volumes.import(&actor, &asked, Box::new(content)).await?))
 }
 
-async fn list(State(volumes): State<Volumes>, InScope(scope): InScope) -> Json<Vec<VolumeView>> {
-    Json(volumes.list(scope).await)
+async fn list(
+    State(volumes): State<Volumes>,
+    InScope(scope): InScope,
+    Query(query): Query<VolumeListQuery>,
+) -> Json<Vec<VolumeView>> {
+    Json(if query.dangling { volumes.list_unowned(scope).await } else { volumes.list(scope).await })
 }
 
 async fn show(

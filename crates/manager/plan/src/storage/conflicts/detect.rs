@@ -1,6 +1,6 @@
 //! Compares the data that a server presents with the cluster's record, after one of the two has gone back.
 
-use super::inventory::{self, Holding, volume_conflict};
+use crate::storage::inventory::holdings::{self, Holding, volume_conflict};
 use api::{
     ClusterState, InstanceId, Name, Timestamp,
     cluster::generations::{ConflictCause, ConflictSubject, DataConflict, PresentInstance, ServerData},
@@ -46,7 +46,7 @@ pub fn after_lost_changes(
             DataConflict { newer: Some(server.clone()), recorded_generation, found_generation, ..conflict }
         }));
     }
-    for holding in inventory::on(state, server).filter(|holding| !has_instance(data, holding)) {
+    for holding in holdings::on(state, server).filter(|holding| !has_instance(data, holding)) {
         let cause = match holding.replica {
             _ if is_missing(state, &holding, data) => ConflictCause::Missing,
             Some(_) => ConflictCause::Demoted,
@@ -72,7 +72,7 @@ fn with_newest_copy(volume: &Volume, cause: ConflictCause, now: Timestamp) -> Op
 
 /// Returns the conflict if a lost instance has continued the data of a recorded one.
 fn superseded(state: &ClusterState, server: &Name, present: &PresentInstance, now: Timestamp) -> Option<DataConflict> {
-    let holding = inventory::named(state, present.name.as_ref()?)?;
+    let holding = holdings::named(state, present.name.as_ref()?)?;
     let is_container = holding.subject == ConflictSubject::Container;
     // On the same server, the recorded instance finds the newer volumes. Only a container's own files are left behind.
     let has_moved = holding.server != server && !holding.follows_volume(state);
@@ -109,7 +109,7 @@ pub fn after_reverted_disk(
     presented: Option<(&ServerData, u64)>,
     now: Timestamp,
 ) -> Vec<DataConflict> {
-    let instances = inventory::on(state, server).filter_map(|holding| {
+    let instances = holdings::on(state, server).filter_map(|holding| {
         let has_volumes = !holding.volumes(state).is_empty()
             || holding.subject == ConflictSubject::Instance
                 && crate::storage::locality::has_anonymous_volumes(state, &holding.template);
@@ -147,7 +147,7 @@ pub fn after_other_disk(
         };
         Some(DataConflict { newer, ..holding.conflict(state, cause, now) })
     };
-    inventory::on(state, server).filter_map(conflict).collect()
+    holdings::on(state, server).filter_map(conflict).collect()
 }
 
 /// Returns the conflicts that keep the data of a deleted server from being replaced by nothing.
@@ -159,5 +159,5 @@ pub fn after_deletion(state: &ClusterState, server: &Name, now: Timestamp) -> Ve
     // A volume with a complete copy fails over instead.
     let only = held_by(state, server).filter(|volume| volume.copies.values().all(Option::is_none));
     let volumes = only.filter_map(|volume| volume_conflict(volume, ConflictCause::ServerDeleted, now));
-    inventory::on(state, server).filter(|holding| !holding.follows_volume(state)).map(conflict).chain(volumes).collect()
+    holdings::on(state, server).filter(|holding| !holding.follows_volume(state)).map(conflict).chain(volumes).collect()
 }

@@ -1,6 +1,7 @@
 //! Describes conflicts, and what the deletion of a server affects.
 
-use super::{active, held_by, inventory};
+use super::{active, held_by};
+use crate::storage::inventory::holdings;
 use crate::storage::shared;
 use api::{
     ClusterState, Name, Target,
@@ -105,7 +106,7 @@ pub(crate) fn with_conflicts(state: &ClusterState, target: &Target, mut why: Exp
 /// Returns a line for every database, container, instance, volume, share and pool on a server, with what its deletion does to it.
 pub fn deletion_effects(state: &ClusterState, server: &Name) -> Vec<String> {
     let (mut lines, mut listed) = (Vec::new(), BTreeSet::new());
-    for holding in inventory::on(state, server) {
+    for holding in holdings::on(state, server) {
         let name = &holding.name;
         let has_copies = holding.template.volumes().any(|name| state.volumes.get(name).is_some_and(|one| !one.copies.is_empty()));
         let next = if has_copies { "follows its volume" } else { "waits until you decide" };
@@ -150,7 +151,7 @@ fn volume_effects(state: &ClusterState, server: &Name) -> Vec<String> {
     // A server that was down when the manager started has no report, but its containers still name their volumes.
     let mut unregistered = state.reports.get(server).map(|report| report.usage.volumes.clone()).unwrap_or_default();
     unregistered.retain(|name| state.volumes.get(name).is_none_or(|one| one.holder.is_some() && !one.servers().contains(server)));
-    unregistered.extend(inventory::on(state, server).flat_map(|holding| holding.volumes(state)));
+    unregistered.extend(holdings::on(state, server).flat_map(|holding| holding.volumes(state)));
     lines.extend(unregistered.iter().map(|name| format!("volume {name} on {server} is lost")));
     lines
 }

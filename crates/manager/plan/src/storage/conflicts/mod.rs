@@ -5,7 +5,6 @@
 
 mod detect;
 mod explain;
-mod inventory;
 mod resolve;
 
 pub use detect::{Presented, after_deletion, after_lost_changes, after_other_disk, after_reverted_disk, lost_instances};
@@ -13,6 +12,7 @@ pub(crate) use explain::with_conflicts;
 pub use explain::{deletion_effects, view};
 pub use resolve::{resolved, with_related};
 
+use super::inventory::holdings::container_placement;
 use api::{
     ClusterState, InstanceId, Name,
     cluster::generations::{ConflictCause, ConflictSubject, DataConflict},
@@ -142,9 +142,4 @@ pub(crate) fn has_replicated_data(state: &ClusterState, server: &Name) -> bool {
     let mut volumes = state.volumes.values().filter(|volume| volume.replication.is_some());
     volumes.any(|volume| volume.holder.as_ref() == Some(server) || volume.copies.contains_key(server))
         || state.records.of_kind(Kind::Db).any(|record| matches!(&record.spec, Spec::Db(db) if in_database(db)))
-}
-
-fn container_placement<'a>(state: &'a ClusterState, name: &str) -> Option<&'a Placement> {
-    let created = state.containers.get(name)?.created;
-    state.container_plans.get(name)?.placement.as_ref().filter(|placement| placement.belongs_to(created))
 }

@@ -1,7 +1,9 @@
 //! Finds the servers to which its claims tie the slot of a job.
 
-use super::location::holders;
-use crate::storage::volume::{VolumeAffinity, accessible_from, slots::is_in_slot};
+use crate::storage::{
+    inventory::holders,
+    volume::{VolumeAffinity, accessible_from, slots::is_in_slot},
+};
 use api::{
     ClusterState,
     spec::{JobSpec, PodTemplate},

@@ -2,11 +2,13 @@
 
 use super::{
     location::{ambiguity_error, existing_volumes, servers_with_all_volumes, split_error},
-    paths::{anonymous_paths, has_data, has_volume, host_paths, image_of, sources, unrecorded_volumes},
     workers::{is_unconfirmed, is_worker, unconfirmed_error},
 };
 use crate::{
-    storage::volume::affinities,
+    storage::{
+        inventory::paths::{anonymous_paths, has_data, has_volume, host_paths, image_of, sources, unrecorded_volumes},
+        volume::affinities,
+    },
     workload::template::{effective_revision, template_of},
 };
 use api::{
@@ -28,7 +30,7 @@ type Homes = BTreeMap<u32, Name>;
 /// Returns the servers on which the slots of a new job must run because their data is there. `base` is the container from which
 /// the job is created.
 ///
-/// Data on a server that `--on` excludes is ignored, because the user has explicitly asked for other servers.
+/// Data on a server that `--on` excludes is ignored here. Admission refuses a job that would leave a volume behind for that reason.
 pub fn initial_homes(state: &ClusterState, spec: &JobSpec, base: Option<&Name>) -> Result<Vec<Home>> {
     let (template, count) = (spec.template.as_ref(), spec.count.max(1));
     // The slots of a global job are tied to their servers anyway.
@@ -65,7 +67,7 @@ pub fn initial_homes(state: &ClusterState, spec: &JobSpec, base: Option<&Name>) 
     }
     let is_left_behind = existing.iter().any(|affinity| homes.range(..=count).all(|(_, home)| !affinity.servers.contains(home)));
     if is_left_behind && spec.placement.servers.is_empty() {
-        return Err(split_error(state, template, "--on"));
+        return Err(split_error(state, template));
     }
     Ok(homes.into_iter().map(|(slot, server)| Home { slot, server, since: spec.created }).collect())
 }

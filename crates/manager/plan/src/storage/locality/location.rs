@@ -1,31 +1,19 @@
 //! Finds the servers that have named volumes, and therefore where a standalone container may be placed.
 
-use super::{
-    paths::{has_volume, instance_volumes, unrecorded_volumes},
-    workers::{is_unconfirmed, unconfirmed_error},
+use super::workers::{is_unconfirmed, unconfirmed_error};
+use crate::storage::{
+    inventory::{
+        holders,
+        paths::{instance_volumes, unrecorded_volumes},
+    },
+    volume::{VolumeAffinity, affinities},
 };
-use crate::storage::volume::{VolumeAffinity, affinities};
 use api::{
     ClusterState, Error, Name, Result,
     plan::Owner,
     spec::{ContainerSpec, Mount, PodTemplate},
 };
-use std::{collections::BTreeSet, sync::Arc};
-
-/// Returns the servers that have a volume on disk. If no server has reported the volume yet, returns the servers of the
-/// containers that mount it.
-pub fn holders<'a>(state: &'a ClusterState, volume: &str) -> BTreeSet<&'a Name> {
-    if let Some(record) = state.volumes.get(volume) {
-        return record.holder.iter().collect();
-    }
-    let reported: BTreeSet<&Name> = state.servers.keys().filter(|server| has_volume(state, server, volume)).collect();
-    if !reported.is_empty() {
-        return reported;
-    }
-    let users = state.containers.values().filter(|spec| spec.template.volumes().any(|own| own == volume));
-    let placed = users.flat_map(|spec| crate::storage::volume::servers_of(state, Owner::Container(&spec.name)));
-    placed.filter(|server| state.servers.contains_key(*server)).collect()
-}
+use std::sync::Arc;
 
 /// Returns the template's volumes that exist on servers but are not registered in the cluster state, each with the servers that
 /// have it.
@@ -48,12 +36,12 @@ pub(crate) fn conflicting_affinities<'t>(state: &ClusterState, template: &'t Pod
     if servers_with_all_volumes(state, template).is_empty() { existing_volumes(state, template) } else { Vec::new() }
 }
 
-/// Returns the error for volumes that are spread over different servers. `flag` is the command-line flag that chooses a server.
-pub(super) fn split_error(state: &ClusterState, template: &PodTemplate, flag: &str) -> Error {
+/// Returns the error for volumes that are spread over different servers.
+pub(super) fn split_error(state: &ClusterState, template: &PodTemplate) -> Error {
     let all = existing_volumes(state, template).into_iter().chain(affinities(state, template));
     let places: Vec<String> = all.map(|affinity| affinity.to_string()).collect();
     Error::not_placed(format!("no server has all of the data: {}", places.join("; ")))
-        .hint(format!("bring it together with roost volume move, or accept an empty volume by choosing a server with {flag}"))
+        .hint("bring it together: roost volume move <volume> <server>")
 }
 
 /// Returns the error for several servers that each have a different volume with the same name.
@@ -68,7 +56,7 @@ pub fn check_container(state: &ClusterState, spec: &ContainerSpec) -> Result<()>
     let existing = existing_volumes(state, &spec.template);
     let Some(first) = existing.first().filter(|_| spec.server.is_none() && spec.address.is_none()) else { return Ok(()) };
     match servers_with_all_volumes(state, &spec.template).as_slice() {
-        [] => Err(split_error(state, &spec.template, "--server")),
+        [] => Err(split_error(state, &spec.template)),
         // A container that is being replaced stays where it was.
         [server] if crate::storage::volume::servers_of(state, Owner::Container(&spec.name)).contains(server) => Ok(()),
         [server] => match existing.iter().find(|one| is_unconfirmed(state, server, one.volume)) {

@@ -3,10 +3,15 @@
 
 use super::{
     jobs::{previous_homes, slot_volumes},
-    location::{existing_volumes, holders, servers_with_all_volumes},
-    paths::{anonymous_paths, declared_volumes, host_paths, sources, unrecorded_volumes},
+    location::{existing_volumes, servers_with_all_volumes},
 };
-use crate::storage::volume::{Group, is_shared, mounting, servers_of, users};
+use crate::storage::{
+    inventory::{
+        holders,
+        paths::{anonymous_paths, declared_volumes, host_paths, sources, unrecorded_volumes},
+    },
+    volume::{Group, is_shared, mounting, servers_of, users},
+};
 use api::{
     ClusterState, Error, Name, Result,
     plan::{Home, Owner},
@@ -24,16 +29,9 @@ fn list(items: impl IntoIterator<Item = impl Display>) -> String {
 
 /// Returns the warnings for a new container. `here` is the server on which the command was run.
 pub fn create_container(state: &ClusterState, spec: &ContainerSpec, here: Option<&Name>) -> Vec<String> {
-    let by_address = || state.servers.values().find(|server| spec.address.is_some_and(|own| server.subnet.contains(&own)));
     let mut lines = Vec::new();
-    match spec.server.as_ref().or_else(|| by_address().map(|server| &server.name)) {
-        Some(server) => {
-            for affinity in existing_volumes(state, &spec.template).iter().filter(|affinity| !affinity.servers.contains(server)) {
-                let (volume, others) = (affinity.volume, list(&affinity.servers));
-                lines.push(format!("the data of volume {volume} is on {others}; {server} gets a new volume of that name"));
-            }
-        }
-        None => lines.extend(unreported_warning(state, &spec.template).into_iter().chain(bind_mount_warning(state, spec, here))),
+    if spec.server.is_none() && spec.address.is_none() {
+        lines.extend(unreported_warning(state, &spec.template).into_iter().chain(bind_mount_warning(state, spec, here)));
     }
     for copy in spec.template.containers.iter().flat_map(|container| &container.copied_volumes) {
         let (from, path) = (&copy.from, &copy.path);

@@ -1,7 +1,9 @@
 //! Checks a worker's report of a volume against the store, because an instance that followed it would bring its secrets.
 
-use super::paths::has_volume;
-use crate::storage::volume::{mounting, servers_of};
+use crate::storage::{
+    inventory::paths::has_volume,
+    volume::{mounting, servers_of},
+};
 use api::{ClusterState, Error, Name, volume::anonymous::Slot};
 
 pub(crate) fn is_worker(state: &ClusterState, server: &Name) -> bool {

@@ -24,6 +24,7 @@ use crate::{
         apps::{ProgressSender, catalogue},
         stream_task,
     },
+    storage::inventory::inventory,
 };
 use admit::Actor;
 use api::{
@@ -41,10 +42,11 @@ use api::{
 };
 use base::supervise::Scope;
 use catalogue::Packages;
-use cluster::{Cluster, Transaction};
+use cluster::{CachedState, Cluster, Transaction};
 use operation::Operations;
+use plan::storage::inventory::{Cover, PieceKind};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex},
 };
 use tokio::sync::mpsc;
@@ -102,6 +104,7 @@ impl AppStore {
     /// Deletes an app's record and its site, and its volumes unless they are to be kept.
     pub async fn delete(&self, actor: &Actor, name: &Name, keep_volumes: bool, dry_run: bool) -> Result<ChangeSummary> {
         let record = record::find_unused_record(&self.cluster.cached(), name)?;
+        let volumes = if keep_volumes { BTreeSet::new() } else { deletable_volumes(&self.cluster.cached(), &record)? };
         if !dry_run && !keep_volumes {
             self.remove_volumes(actor, &record, &[]).await?;
         }
@@ -111,6 +114,7 @@ impl AppStore {
                 return Err(Error::conflict(format!("app {name} is being installed by another request")));
             }
             txn.note(format!("forget app {name}"));
+            txn.notes(volumes.iter().map(|volume| format!("this also deletes volume {volume}")));
             managed::stage_unpublish(txn, name)?;
             stage_disown(txn, name)?;
             txn.remove(&now)
@@ -173,6 +177,21 @@ impl AppStore {
 
 fn with_metadata(state: &ClusterState, record: AppRecord) -> WithMetadata<AppRecord> {
     WithMetadata { metadata: state.metadata_of(&record::reference(&record.name)), object: record }
+}
+
+/// Returns the volumes that go with an app. Fails if another workload mounts one of them, or if a claim retains it.
+fn deletable_volumes(cached: &CachedState, record: &AppRecord) -> Result<BTreeSet<String>> {
+    let (all, mut names) = (inventory(cached, ProjectScope::One(record.name.project())), BTreeSet::new());
+    for part in &record.parts {
+        let servers = data_servers(&cached.state, part);
+        for piece in part.volumes.keys().filter(|_| !servers.is_empty()).flat_map(|name| all.volumes_named(name)) {
+            if piece.kind == PieceKind::RegisteredVolume || piece.server.as_ref().is_some_and(|own| servers.contains(own)) {
+                piece.check_covered(Cover::Owner, |_| false)?;
+                names.insert(piece.name);
+            }
+        }
+    }
+    Ok(names)
 }
 
 /// Returns the servers that may have the volumes of one of an app's containers.

@@ -6,10 +6,12 @@ use super::export::{Detail, clear_derived};
 use crate::workloads::containers;
 use api::{
     ClusterState, Error, Name, Result,
+    plan::Owner,
     spec::{ContainerDefinition, ContainerKind, ContainerSpec, PodTemplate, Power},
     view::SummaryLine,
 };
 use cluster::Transaction;
+use plan::storage::locality;
 use std::sync::Arc;
 use wire::encryption::Keys;
 
@@ -55,7 +57,11 @@ pub(super) fn stage(txn: &mut Transaction, wanted: Wanted<'_>, keys: &Keys) -> R
     without.container_plans.remove(name);
     admit::references::check_no_rendered_files(&wanted.template)?;
     let fresh = admit::container::prepare(&without, new_spec(name, wanted, txn), txn.now())?;
+    locality::check_chosen_server(&without, &fresh)?;
     if !needs_replacement(&state, before, &fresh) {
+        for server in plan::storage::volume::servers_of(&state, Owner::Container(name)) {
+            locality::check_server(&without, &fresh, server)?;
+        }
         let starts = (before.power, fresh.power) == (Power::Off, Power::On) && plan::quota::has_exited(&state, before);
         let restarts = before.restarts + u32::from(starts || needs_restart(&before.template, &fresh.template));
         let power = if (before.power, fresh.power) == (Power::Frozen, Power::On) { Power::Frozen } else { fresh.power };

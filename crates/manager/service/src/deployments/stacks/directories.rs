@@ -1,11 +1,12 @@
 //! Remembers where the relative directories of a stack are, so that a deployment from any machine finds the same data.
 
 use super::{Stacks, export};
+use crate::storage::inventory::directory_owner;
 use admit::{Actor, Verb, access::Caller};
 use api::{
     ClusterState, Error, Name, Result,
     object::{ObjectKind, ObjectRef},
-    project::{ProjectId, ProjectScope},
+    project::ProjectScope,
     stack::directories::{DataServer, DirectoriesQuery, DirectoriesView, DirectoryList, KEY_PREFIX, ServerPath, StackDirectory},
     view::{ChangeSummary, VolumeView},
     volume::{Volume, request::NewVolume},
@@ -39,27 +40,12 @@ fn check(actor: &Actor, directory: &StackDirectory) -> Result<()> {
     if directory.host.is_some() { actor.may(Verb::Root) } else { Ok(()) }
 }
 
-/// Returns the start of a volume's name, if the rest is what a Compose project appends for this directory.
-fn owner_part<'a>(volume: &'a str, directory: &StackDirectory) -> Option<&'a str> {
-    // The name of a path with other characters than these ends with a hash.
-    let is_kept = |c: char| c.is_ascii_alphanumeric() || "_-".contains(c);
-    let is_plain = directory.path.chars().all(|c| is_kept(c) || c == '/');
-    let name = volume.rsplit_once('-').filter(|_| !is_plain).map_or(volume, |(head, _)| head);
-    let separator = if directory.path.is_empty() { "" } else { "_" };
-    name.strip_suffix(&format!("_dir{separator}{}", directory.path.replace(|c| !is_kept(c), ".")))
-}
-
-/// Whether a volume is the copy of a stack's relative directory. A prune keeps it, as it would keep the directory.
-pub(crate) fn holds_directory(cached: &CachedState, volume: &str) -> bool {
-    let records = ProjectId::of(volume).entries(&cached.stack_directories);
-    records.flat_map(|(_, own)| &own.directories).any(|one| one.host.is_none() && owner_part(volume, one).is_some())
-}
-
 /// Refuses the empty volume with which the command line of an earlier release would replace a server's directory.
 pub(super) fn check_new_volume(cached: &CachedState, stack: &Name, volume: &NewVolume) -> Result<()> {
     let is_empty = volume.server.is_none() && !cached.state.volumes.contains_key(&volume.name);
     let Some(known) = cached.stack_directories.get(stack).filter(|_| is_empty) else { return Ok(()) };
-    let is_named = |one: &&StackDirectory| owner_part(&volume.name, one).is_some_and(|part| part.len() == stack.as_str().len());
+    let is_named =
+        |one: &&StackDirectory| directory_owner(&volume.name, one).is_some_and(|part| part.len() == stack.as_str().len());
     known.directories.iter().find(is_named).and_then(|one| one.host.as_ref()).map_or(Ok(()), |host| {
         Err(Error::conflict(format!("it would be empty, and its data is at {} on {}", host.path, host.server))
             .hint("use the command line of the cluster's release"))

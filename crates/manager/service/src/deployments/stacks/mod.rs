@@ -9,7 +9,7 @@ mod compose;
 mod container;
 mod describe;
 mod diff;
-pub(crate) mod directories;
+mod directories;
 mod documents;
 mod export;
 mod generated;

@@ -55,6 +55,9 @@ impl Procedure for Stacks {
         // A run may need the services and volumes until it has stopped.
         if data.progress.applied.is_none() {
             self.wait_until_stopped(&data.teardown.runs).await;
+            if data.teardown.remove_data {
+                self.wait_until_unmounted(&data.teardown.runs).await?;
+            }
         }
         let outcome = match step {
             Step::Fetch => self.fetch(ctx, &data).await,

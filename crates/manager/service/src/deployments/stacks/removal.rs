@@ -10,25 +10,31 @@ use crate::{
         objects::members::{is_stopping, owner_of},
         resources::{ResourceId, Resources},
     },
+    storage::inventory::inventory,
     workloads::{containers, jobs},
 };
 use admit::Actor;
 use api::{
     ClusterState, Error, Name, Result, Span, Target,
+    cluster::server::Liveness,
     object::{ObjectKind, ObjectRef},
     primitives::name::database_volume,
-    project::local_name,
+    project::{ProjectId, ProjectScope, local_name},
     resource::Kind,
     view::SummaryLine,
     volume::anonymous::Slot,
 };
 use cluster::{CachedState, Transaction};
+use plan::storage::inventory::{Piece, Tie, volume_names};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use tokio::time::timeout;
 
 /// The longest wait for old instances to stop. A database may take two minutes.
 pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(180);
+
+/// The longest further wait before volumes are deleted, for an instance that uses a long grace period.
+const UNMOUNT_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// What is left to remove after a commit.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -117,6 +123,19 @@ pub(super) fn stage(txn: &mut Transaction, resources: &Resources, object: &Objec
     Ok(txn.summary().iter().skip(first).filter(is_warning).map(SummaryLine::message).collect())
 }
 
+/// Returns the volumes that go with removed jobs and databases if their data is removed too. A retained volume stays.
+pub(super) fn own_volumes(cached: &CachedState, removed: &[&ObjectRef]) -> Vec<Piece> {
+    let is_theirs = |volume: &str, object: &ObjectRef| match object.kind {
+        ObjectKind::Job => Slot::from_volume_name(volume).is_some_and(|slot| slot.job == object.name),
+        ObjectKind::Other(Kind::Db) => object.parsed_name().is_some_and(|name| database_volume(&name) == volume),
+        _ => false,
+    };
+    let Some(scope) = removed.first().map(|object| ProjectScope::One(ProjectId::of(&object.name))) else { return Vec::new() };
+    let (all, names) = (inventory(cached, scope), volume_names(&cached.state, scope));
+    let own = names.into_iter().filter(|name| removed.iter().any(|object| is_theirs(name, object)));
+    own.flat_map(|name| all.volumes_named(name)).filter(|piece| !piece.has_tie(Tie::Retains)).collect()
+}
+
 impl Stacks {
     /// Removes what a commit has left, as far as `owner` still owns it. Returns one line for each object that stays.
     pub(crate) async fn clean_up(&self, actor: &Actor, owner: &ObjectRef, leftovers: &Leftovers) -> Vec<String> {
@@ -133,6 +152,13 @@ impl Stacks {
             !stopping.any(|one| is_stopping(state, &one.name)) && others.iter().all(|one| user_of(state, one).is_none())
         };
         let _ = timeout(STOP_TIMEOUT, self.cluster.subscribe().wait_for(is_free)).await;
+        if leftovers.remove_data {
+            let stopping = Vec::from_iter(gone.iter().copied().chain(&leftovers.spared).filter_map(ObjectRef::parsed_name));
+            if let Err(error) = self.wait_until_unmounted(&stopping).await {
+                problems.push(error.message);
+                return problems;
+            }
+        }
         for object in others {
             problems.extend(self.remove_member(actor, owner, object).await);
         }
@@ -146,6 +172,18 @@ impl Stacks {
     pub(super) async fn wait_until_stopped(&self, containers: &[Name]) {
         let is_gone = |cached: &CachedState| !containers.iter().any(|name| is_stopping(&cached.state, name.as_str()));
         let _ = timeout(STOP_TIMEOUT, self.cluster.wait_for(|cached| is_gone(cached).then_some(()))).await;
+    }
+
+    /// Waits until removed containers and jobs have no instances that may still mount a volume. A server that does not answer is
+    /// not waited for, because it cannot delete a volume either.
+    pub(super) async fn wait_until_unmounted(&self, removed: &[Name]) -> Result<()> {
+        let is_running = |state: &ClusterState, name: &Name| {
+            is_stopping(state, name.as_str())
+                && state.placements_named(name).any(|(_, one)| state.liveness(&one.server) == Liveness::Alive)
+        };
+        let stopped = self.cluster.wait_for(|cached| (!removed.iter().any(|name| is_running(&cached.state, name))).then_some(()));
+        let late = |_| Error::conflict("the volumes were not removed, because instances that may mount them have not stopped");
+        timeout(UNMOUNT_TIMEOUT, stopped).await.map_err(late)
     }
 
     async fn remove_member(&self, actor: &Actor, owner: &ObjectRef, object: &ObjectRef) -> Option<String> {
@@ -172,17 +210,10 @@ impl Stacks {
 
     /// Deletes the anonymous volumes of removed jobs, and the volumes of removed databases.
     async fn remove_own_volumes(&self, actor: &Actor, removed: &[&ObjectRef]) -> Vec<String> {
-        let is_theirs = |volume: &str, object: &ObjectRef| match object.kind {
-            ObjectKind::Job => Slot::from_volume_name(volume).is_some_and(|slot| slot.job == object.name),
-            ObjectKind::Other(Kind::Db) => object.parsed_name().is_some_and(|name| database_volume(&name) == volume),
-            _ => false,
-        };
-        let mut problems = Vec::new();
-        for view in admit::volume::views(&self.cluster.state()) {
-            if removed.iter().any(|object| is_theirs(&view.name, object)) {
-                let deleted = self.volumes.delete_volume(actor, &view.name, view.server.as_ref(), false).await;
-                problems.extend(deleted.err().map(|error| format!("volume {} was not removed: {}", view.name, error.message)));
-            }
+        let (volumes, mut problems) = (own_volumes(&self.cluster.cached(), removed), Vec::new());
+        for Piece { name, server, .. } in volumes {
+            let deleted = self.volumes.delete_volume(actor, &name, server.as_ref(), false).await;
+            problems.extend(deleted.err().map(|error| format!("volume {name} was not removed: {}", error.message)));
         }
         problems
     }

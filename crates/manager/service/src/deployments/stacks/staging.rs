@@ -36,7 +36,7 @@ use api::{
     stack::{Action, ObjectChange, StackObject},
     view::SummaryLine,
 };
-use cluster::Transaction;
+use cluster::{CachedState, Transaction};
 use std::collections::BTreeSet;
 
 /// Returns the warning for a job with data that an undo or a rollback gives another revision.
@@ -85,6 +85,7 @@ impl Stacks {
         }
         let departed: Vec<_> = members.iter().filter(|object| !change.listed.contains(object)).collect();
         let in_use = plan_removals(after, &departed, &mut effects.leftovers, &mut changes);
+        effects.warnings.extend(deleted_volumes(&later, &effects.leftovers));
         let content = content(after, change, &in_use, exact)?;
         let restorable = members.iter().chain(&effects.adopted).filter(|_| !txn.is_dry_run());
         let before = export::objects(before, restorable, exact)?;
@@ -290,6 +291,17 @@ fn plan_removals(
         changes.push(ObjectChange { object: object.clone(), action, fields: Vec::new(), restarts: false });
     }
     in_use
+}
+
+/// Names the volumes that are deleted with their jobs and databases. They are not objects of the stack, so no change lists them.
+fn deleted_volumes(cached: &CachedState, leftovers: &Leftovers) -> Vec<String> {
+    let removed = Vec::from_iter(leftovers.removed.iter().chain(&leftovers.pending).filter(|_| leftovers.remove_data));
+    let mut lines = Vec::new();
+    for piece in removal::own_volumes(cached, &removed) {
+        let on = piece.server.map(|server| format!(" on {server}")).unwrap_or_default();
+        lines.push(format!("this also deletes volume {}{on}", piece.name));
+    }
+    lines
 }
 
 /// Returns the content of the new revision.

@@ -3,19 +3,20 @@
 use super::{
     Manifests,
     claims::{
-        User, claim_id, condemned, is_unused, keeps_data, reclaimed, snapshot, stage_binding, stage_condemned, stage_job,
-        stage_volume, volume_id,
+        User, claim_id, condemned, is_unused, reclaimed, snapshot, stage_binding, stage_condemned, stage_job, stage_volume,
+        volume_id,
     },
     objects::Objects,
     own::own_write,
     stored::ManifestId,
 };
-use crate::{kubernetes::errors::api_error, storage::volumes::Selector};
+use crate::{kubernetes::errors::api_error, storage::volumes::Deletion};
 use admit::Actor;
 use api::{ClusterState, Error, Name, Result, cluster::event::EventReason, project::ProjectId, spec::ClaimedVolumes};
 use cluster::Transaction;
 use kubemap::claims::{self, Claim, PersistentVolume, Phase};
 use kubeobject::{Kind, write::Change};
+use plan::storage::inventory::Cover;
 use serde_json::Value;
 
 static SYSTEM: Actor = Actor::system("claims");
@@ -73,10 +74,10 @@ fn steps(state: &ClusterState, project: ProjectId) -> (Vec<Step>, bool) {
     steps.extend(derived.map(|slot| Step::Retain(slot.own_volume())));
     let is_held = |id: Result<ManifestId>| id.is_ok_and(|id| id.is_held(state));
     for claim in &stored {
-        if claim.persistent_volume.is_none() && keeps_data(snapshot, claim) {
+        if claim.persistent_volume.is_none() && claim.keeps_data(snapshot) {
             steps.push(Step::Retain(claim.volume.clone()));
         } else if claim.is_terminating && is_unused(state, claim) && !is_held(claim_id(project, &claim.name)) {
-            let volume = Some(claim.volume.clone()).filter(|_| claim.has_slot_volume() && !keeps_data(snapshot, claim));
+            let volume = Some(claim.volume.clone()).filter(|_| claim.has_slot_volume() && !claim.keeps_data(snapshot));
             steps.push(Step::End(claim.name.clone(), volume));
         } else if !claim.is_bound && !claim.is_terminating && claims::choose_volume(snapshot, claim).is_some() {
             steps.push(Step::Bind(claim.name.clone()));
@@ -146,7 +147,8 @@ impl Manifests {
             // A volume on a server that is lost must not come back in place of a new one.
             plan::storage::locality::check_slot_reachable(&state, volume)?;
             for view in admit::volume::views_named(&state, volume) {
-                self.volumes.delete_volume_if(&SYSTEM, &Selector { name: view.name, server: view.server }, false, check).await?;
+                let deletion = Deletion { name: view.name, server: view.server, cover: Cover::Owner };
+                self.volumes.delete_volume_if(&SYSTEM, &deletion, false, check).await?;
             }
         }
         let staged = self

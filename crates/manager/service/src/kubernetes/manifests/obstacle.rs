@@ -22,7 +22,7 @@ use api::{
 use cluster::{CachedState, Transaction};
 use kubemap::claims::{Claim, Supply, supply};
 use kubeobject::Kind;
-use plan::storage::locality::holders;
+use plan::storage::inventory::holders;
 use serde_json::json;
 use std::{collections::BTreeSet, sync::Arc};
 

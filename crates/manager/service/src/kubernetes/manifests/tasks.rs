@@ -9,7 +9,7 @@ use super::{
     stored::ManifestId,
 };
 use crate::kubernetes::errors::{api_error, failure};
-use crate::storage::volumes::Selector;
+use crate::storage::volumes::Deletion;
 use admit::{
     Actor, Verb,
     manifests::{is_mounted, is_needed, is_released},
@@ -27,6 +27,7 @@ use api::{
     volume::Volume,
 };
 use cluster::{CachedState, Transaction};
+use plan::storage::inventory::Cover;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -213,7 +214,7 @@ impl Manifests {
             }
             Task::Claims(project) => Box::pin(self.settle_claims(*project)).await,
             Task::DeleteVolume(name) => {
-                let volume = Selector { name: name.clone(), server: None };
+                let volume = Deletion { name: name.clone(), server: None, cover: Cover::Owner };
                 let check = |state: &ClusterState| match is_deletable(state, name) {
                     true => Ok(()),
                     false => Err(Error::conflict(format!("volume {name} is in use again"))),

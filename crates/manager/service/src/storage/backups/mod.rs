@@ -108,7 +108,7 @@ impl Backups {
     /// Returns `None` if the record is not a backup.
     fn context_of(&self, record: &Record) -> Option<BackupContext> {
         let Spec::Backup(spec) = &record.spec else { return None };
-        let identity = format!("{} {} {}", record.created.0, spec.subject, spec.to);
+        let identity = super::inventory::backup_identity(record, spec);
         Some(BackupContext { backups: self.clone(), name: record.name.clone(), spec: spec.clone(), identity, operation: None })
     }
 

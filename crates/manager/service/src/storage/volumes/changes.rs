@@ -1,16 +1,14 @@
-//! Creates, changes and deletes volumes.
+//! Creates and changes volumes.
 
 use super::{
-    Selector, Volumes,
-    records::{create_order, stage_volume, volume_key},
-    show::servers,
+    Volumes,
+    records::{create_order, stage_volume},
     summary_only, volume_ref,
 };
 use admit::{Actor, volume as admission};
 use api::{
-    ClusterState, Error, Name, Result,
+    Error, Result,
     cluster::event::EventReason,
-    object::Uid,
     project::ProjectId,
     view::{ChangeSummary, VolumeView},
     volume::{
@@ -19,9 +17,9 @@ use api::{
         request::{NewVolume, VolumeSettings},
     },
 };
-use cluster::{CachedState, Transaction, clock};
+use cluster::{Transaction, clock};
 use std::time::Duration;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 /// The longest wait for a server to confirm a change.
 pub(super) const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
@@ -124,82 +122,6 @@ impl Volumes {
             sleep(POLL_INTERVAL).await;
         }
     }
-
-    /// Like [`Self::delete_volume`], but completes even if the caller stops waiting.
-    pub async fn remove(&self, actor: &Actor, volume: Selector, dry_run: bool) -> Result<ChangeSummary> {
-        let (own, actor) = (self.clone(), actor.clone());
-        self.run_detached(async move { own.delete_volume(&actor, &volume.name, volume.server.as_ref(), dry_run).await }).await
-    }
-
-    /// Deletes a volume with its copies and snapshots. The record is deleted last, so an interrupted deletion can be repeated.
-    pub async fn delete_volume(&self, actor: &Actor, name: &str, server: Option<&Name>, dry_run: bool) -> Result<ChangeSummary> {
-        self.delete_volume_if(actor, &Selector { name: name.to_owned(), server: server.cloned() }, dry_run, |_| Ok(())).await
-    }
-
-    /// Like [`Self::delete_volume`], but changes nothing unless `condition` holds in the transaction that begins the deletion.
-    pub async fn delete_volume_if(
-        &self,
-        actor: &Actor,
-        Selector { name, server }: &Selector,
-        dry_run: bool,
-        condition: impl Fn(&ClusterState) -> Result<()> + Send + Sync,
-    ) -> Result<ChangeSummary> {
-        let find = |state: &ClusterState| condition(state).and_then(|()| find_deletable(state, name, server.as_ref()));
-        let state = self.state_with_reports().await;
-        let view = find(&state)?;
-        let on = view.server.as_ref().map(|server| format!(" on {server}")).unwrap_or_default();
-        let said = summary_only(format!("delete volume {name}{on}"));
-        if dry_run {
-            return Ok(said);
-        }
-        let volume = view.record.clone().unwrap_or(Volume { name: name.to_owned(), ..Volume::default() });
-        let is_shared = volume.capabilities().shared;
-        let places = if is_shared { Vec::from_iter(admission::data_server(&state, &volume)?) } else { servers(&state, &view) };
-        let marked = self.cluster.transact(actor, false, |txn| {
-            let current = find(&txn.state())?;
-            if uid_of(&current) != uid_of(&view) {
-                return Err(Error::conflict(format!("volume {name} was created again meanwhile, so it is kept")));
-            }
-            current
-                .record
-                .filter(|record| !record.deleting)
-                .map_or(Ok(()), |record| txn.put(&Volume { deleting: true, ..record }))
-        });
-        marked.await?;
-        if view.record.is_some() {
-            self.agents.wait_until_applied().await;
-        }
-        self.destroy_data(&volume, &places).await?;
-        if view.record.is_some() {
-            // Another deletion may have finished first, and the name may belong to a new volume.
-            let is_same = |state: &ClusterState| state.metadata_of(&volume_ref(name)).map(|now| now.uid) == uid_of(&view);
-            let delete = |txn: &mut Transaction| if is_same(&txn.state()) { txn.delete(volume_key(name)) } else { Ok(()) };
-            self.cluster.transact(actor, false, delete).await?;
-        }
-        if is_shared {
-            // Servers remove their links to a shared volume when its record is gone.
-            let is_gone = |cached: &CachedState| admission::views_named(&cached.state, name).is_empty();
-            let _ = timeout(CONFIRM_TIMEOUT, self.cluster.subscribe().wait_for(is_gone)).await;
-        }
-        let deleted = view.metadata.map_or_else(|| volume_ref(name), |metadata| metadata.reference());
-        self.cluster.record(actor, deleted, EventReason::Deleted, "deleted");
-        Ok(said)
-    }
-
-    /// Has each of these servers destroy its data of a volume, and waits briefly until it no longer reports the volume.
-    pub(crate) async fn destroy_data(&self, volume: &Volume, places: &[Name]) -> Result<()> {
-        for server in places {
-            self.call_agent::<()>(server, "destroy", &create_order(volume)).await?;
-            if volume.capabilities().shared {
-                continue;
-            }
-            let is_gone = |cached: &CachedState| {
-                cached.state.reports.get(server).is_none_or(|report| !report.usage.volumes.contains(&volume.name))
-            };
-            let _ = timeout(CONFIRM_TIMEOUT, self.cluster.subscribe().wait_for(is_gone)).await;
-        }
-        Ok(())
-    }
 }
 
 /// Stages the first record of a volume whose data has just been created.
@@ -212,30 +134,4 @@ pub(crate) fn stage_created(txn: &mut Transaction, volume: &Volume) -> Result<()
     txn.note(format!("create volume {name}{on}"));
     txn.event(volume_ref(name), EventReason::Created, format!("created{on}"));
     stage_volume(txn, volume.clone())
-}
-
-fn uid_of(view: &VolumeView) -> Option<Uid> {
-    view.metadata.as_ref().map(|metadata| metadata.uid)
-}
-
-/// Finds a volume and checks that it may be deleted.
-fn find_deletable(state: &ClusterState, name: &str, server: Option<&Name>) -> Result<VolumeView> {
-    let view = admission::find(state, name, server)?;
-    if let Some(server) = server.filter(|server| view.server.as_ref() != Some(server)) {
-        return Err(Error::conflict(format!("{server} has only a copy or snapshots of volume {name}"))
-            .hint(format!("see: roost volume show {name}")));
-    }
-    if view.is_whole_share() {
-        return Err(Error::conflict(format!("volume {name} is a whole share"))
-            .hint(format!("to stop sharing it: roost share delete {name}")));
-    }
-    admit::manifests::check_not_owned(state, &volume_ref(name))?;
-    let is_done = |user: &Name| admit::manifests::is_idle_user(state, user, name) && !admit::manifests::is_mounted(state, name);
-    if let Some(user) = view.used_by.iter().find(|user| !is_done(user)) {
-        return Err(Error::conflict(format!("volume {name} is used by {user}")).hint(format!("see: roost show {user}")));
-    }
-    if view.record.as_ref().is_none_or(|volume| !volume.deleting) {
-        admission::check_not_busy(state, name)?;
-    }
-    servers(state, &view).iter().try_for_each(|server| admission::check_reachable(state, name, server)).map(|()| view)
 }

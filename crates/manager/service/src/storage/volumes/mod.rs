@@ -2,6 +2,7 @@
 
 mod changes;
 mod declared;
+mod deletion;
 pub mod failover;
 mod import;
 mod moving;
@@ -17,6 +18,7 @@ mod tracker;
 
 pub(crate) use changes::stage_created;
 pub use declared::stage_declared;
+pub use deletion::Deletion;
 pub use moving::VolumeMove;
 pub(crate) use records::stage_state;
 pub use records::volume_key;

@@ -16,6 +16,12 @@ impl Volumes {
         admit::volume::views_in(&self.state_with_reports().await, scope)
     }
 
+    /// Like [`Self::list`], for the volumes that nothing owns or retains.
+    pub async fn list_unowned(&self, scope: ProjectScope) -> Vec<VolumeView> {
+        self.cluster.wait_for_reports().await;
+        crate::storage::inventory::unowned_volumes(&self.cluster.cached(), scope)
+    }
+
     /// Returns a volume with its snapshots and problems.
     pub async fn show(&self, volume: &Selector) -> Result<VolumeDetails> {
         let (state, view) = self.find(volume).await?;

@@ -10,7 +10,7 @@ mod tests;
 
 use crate::{
     images::{Images, stage_unused_names},
-    storage::volumes::{self, Volumes},
+    storage::volumes::{Deletion, Volumes},
     workloads::containers,
 };
 use admit::Actor;
@@ -22,6 +22,7 @@ use api::{
 };
 use cluster::Cluster;
 use operation::{Operations, Start};
+use plan::storage::inventory::{Cover, Inventory, References};
 use procedure::Data;
 use selection::{Candidate, Kind};
 use std::time::Duration;
@@ -120,14 +121,20 @@ impl Prune {
         match candidate.kind {
             Kind::Container => {
                 let removed = self.cluster.transact(actor, dry_run, |txn| {
-                    candidate.require_present(&txn.state())?;
+                    let state = txn.state();
+                    candidate.require_present(&state)?;
+                    if let Some(spec) = state.containers.get(candidate.name.as_str()) {
+                        Inventory::new(&state, References::default())
+                            .container_files(spec)
+                            .check_covered(Cover::Prune, |_| false)?;
+                    }
                     containers::stage_remove(txn, &candidate.name.parse()?, false)
                 });
                 removed.await
             }
             Kind::Volume => {
                 let (volumes, actor, candidate) = (self.volumes.clone(), actor.clone(), candidate.clone());
-                let volume = volumes::Selector { name: candidate.name.clone(), server: candidate.server.clone() };
+                let volume = Deletion { name: candidate.name.clone(), server: candidate.server.clone(), cover: Cover::Prune };
                 let deletion = async move {
                     volumes.delete_volume_if(&actor, &volume, dry_run, |state| candidate.require_present(state)).await
                 };

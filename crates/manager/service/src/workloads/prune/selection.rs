@@ -1,15 +1,16 @@
 //! Selects the containers and volumes that a prune removes, and recognises them again later. Does no I/O.
 
-use crate::{deployments::stacks::directories::holds_directory, state::view};
+use crate::{state::view, storage::inventory::unowned_volumes};
 use api::{
     ClusterState, Error, Name, Result,
-    object::{ObjectKind, ObjectRef, Selector, Uid},
+    object::{Selector, Uid},
     project::ProjectScope,
     prune::{PruneReport, PruneRequest, PrunedObject},
     report::Phase,
     view::{ContainerView, InstanceState, VolumeView},
 };
 use cluster::CachedState;
+use plan::storage::inventory::{Inventory, PieceKind, References};
 use serde::{Deserialize, Serialize};
 
 /// The kind of a selected object.
@@ -43,21 +44,24 @@ pub struct Candidate {
     pub has_record: bool,
 }
 
-/// Returns the containers and then the volumes that a request selects.
+/// Returns the containers and then the volumes that a request selects. It selects nothing that has an owner.
 pub fn select(cached: &CachedState, scope: ProjectScope, request: &PruneRequest) -> Vec<Candidate> {
     let (state, mut all, selector) = (&cached.state, Vec::new(), Selector::of_filters(&request.labels));
     if request.containers {
-        let views = scope.entries(&state.containers).map(|(_, spec)| view::container(state, spec));
+        let inventory = Inventory::new(state, References::default());
+        let specs = scope.entries(&state.containers).map(|(_, spec)| spec).filter(|spec| {
+            let files = inventory.container_files(spec);
+            let is_spared = request.keep_container_volumes && files.kind == PieceKind::ContainerFiles { has_volumes: true };
+            files.owners.is_empty() && !is_spared
+        });
+        let views = specs.map(|spec| view::container(state, spec));
         let stopped = views.filter(|view| view.job.is_none() && is_stopped(view) && selector.matches(&view.labels));
         all.extend(stopped.map(container));
     }
     if request.volumes {
         let is_labelled =
             |view: &VolumeView| view.record.as_ref().map_or(request.labels.is_empty(), |record| selector.matches(&record.labels));
-        let views = admit::volume::views_in(state, scope).into_iter();
-        let unused = views.filter(|view| view.used_by.is_empty() && !view.is_whole_share() && is_labelled(view));
-        let claim = |view: &VolumeView| admit::manifests::owner_of(state, &ObjectRef::new(ObjectKind::Volume, &view.name));
-        all.extend(unused.filter(|view| claim(view).is_none() && !holds_directory(cached, &view.name)).map(volume));
+        all.extend(unowned_volumes(cached, scope).into_iter().filter(is_labelled).map(volume));
     }
     all
 }

@@ -14,6 +14,7 @@ mod contract;
 mod data_conflicts;
 mod databases;
 mod diagnosis;
+pub mod docker_data;
 mod first_commands;
 pub mod harness;
 mod invalid_input;

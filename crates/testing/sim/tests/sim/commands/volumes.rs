@@ -1,6 +1,6 @@
 //! Tests that an instance runs on the server that has its volumes, or waits for that server.
 
-use super::harness::{Lab, TIMEOUT, eventually, fails, host_path, ok, with_tiny, words};
+use super::harness::{Lab, TIMEOUT, advance, block_on, eventually, fails, host_path, ok, with_tiny, words};
 
 /// The flags and command for an idle container that stops immediately.
 const IDLE: &str = "--stop-timeout 0 -- /bin/sleep 3000";
@@ -15,11 +15,19 @@ fn run_once(lab: &Lab, flags: &str, mark: Option<&str>) -> String {
     out.stderr.split_inclusive('\n').filter(|line| !line.starts_with('✓')).collect()
 }
 
-/// Runs a command line and asserts that it exits with 0 and prints `text` to standard error.
+/// Gives `s1` and `s2` each a volume of this name, whose file `mark` holds the server's name.
 #[track_caller]
-fn assert_prints(lab: &Lab, line: &str, text: &str) {
-    let out = ok(lab, line);
-    assert!(out.stderr.contains(text), "{out}");
+fn add_twin_volumes(lab: &Lab, volume: &str) {
+    ok(lab, &format!("job add tiny --name twins --global --on s1 --on s2 -v {volume}:/v {IDLE}"));
+    for one in lab.job("twins").instances {
+        lab.write(&one.name, "/v/mark", one.server.unwrap().as_str());
+    }
+    ok(lab, "job delete twins");
+    // The record of the deleted job would tell a new job which volume to take.
+    let record = format!("{}twins", api::cluster::store_key::DELETED_JOBS);
+    block_on(lab.cluster.store.write(store::Commit::new().delete(record))).unwrap();
+    advance(TIMEOUT);
+    assert_eq!(ok(lab, "volume list").stdout.matches(volume).count(), 2);
 }
 
 #[test]
@@ -61,14 +69,8 @@ fn a_job_with_a_volume_waits_for_its_server_and_has_its_data_again() {
 #[test]
 fn of_two_volumes_with_one_name_none_is_picked_by_chance() {
     with_tiny(2, |lab| {
-        let run = |server: &str| run_once(lab, &format!("--server {server} -v data:/data"), None);
-        assert_eq!(run("s1"), "");
-        eventually(TIMEOUT, "it is listed", || lab.ok(&["volume", "list"]).stdout.contains("data"));
-        assert_eq!(
-            (run("s1").as_str(), run("s2").trim()),
-            ("", "the data of volume data is on s1; s2 gets a new volume of that name")
-        );
-        eventually(TIMEOUT, "both are listed", || lab.ok(&["volume", "list"]).stdout.matches("data").count() == 2);
+        add_twin_volumes(lab, "data");
+        assert_eq!(run_once(lab, "--server s2 -v data:/data", None), "");
         assert!(lab.fails(&["run", "--rm", "-v", "data:/data", "tiny", "/bin/true"], 2).stderr.contains("each have a volume"));
     });
 }
@@ -76,7 +78,8 @@ fn of_two_volumes_with_one_name_none_is_picked_by_chance() {
 #[test]
 fn a_job_is_placed_with_its_volumes_or_reports_why_not() {
     with_tiny(3, |lab| {
-        for (server, volume) in [("s1", "many"), ("s2", "many"), ("s2", "left"), ("s3", "right")] {
+        add_twin_volumes(lab, "many");
+        for (server, volume) in [("s2", "left"), ("s3", "right")] {
             run_once(lab, &format!("--server {server} -v {volume}:/v"), Some(server));
         }
         fails(lab, &format!("job add tiny 1 -v many:/v {IDLE}"), 2, "s1 and s2 each have a volume many");
@@ -88,11 +91,8 @@ fn a_job_is_placed_with_its_volumes_or_reports_why_not() {
         let other = directory.path().display();
         let said = run_once(lab, &format!("-v left:/l -v {other}:/o"), None);
         assert!(said.contains(&format!("mounts {other} of s2, not of s1")), "{said}");
-        assert_prints(
-            lab,
-            &format!("job add tiny 1 --name away --on s3 -v many:/v {IDLE}"),
-            "the data of volume many is on s1, s2",
-        );
+        fails(lab, &format!("job add tiny 1 --name away --on s3 -v many:/v {IDLE}"), 6, "volume many is on s1, s2");
+        ok(lab, &format!("job add tiny 1 --name away --on s3 -v right:/v {IDLE}"));
         ok(lab, &format!("job add tiny 1 --name pair -v many:/v -v left:/l {IDLE}"));
         assert_eq!(["/v/mark", "/l/mark"].map(|file| lab.read("pair/1", file).unwrap()), ["s2", "s2"]);
         // A job with a different name also takes over the data of each slot (numbered replica) of a deleted job.
@@ -107,5 +107,30 @@ fn a_job_is_placed_with_its_volumes_or_reports_why_not() {
         eventually(TIMEOUT, "the removal is rejected because it would lose data", || {
             lab.roost(&words("server delete s3 --no-uninstall --dry-run")).stderr.contains("server s3 has the data of away/1")
         });
+    });
+}
+
+#[test]
+fn nothing_is_pinned_to_a_server_that_lacks_its_data() {
+    with_tiny(2, |lab| {
+        run_once(lab, "--server s2 -v rows:/v", Some("rows"));
+        ok(lab, &format!("job add tiny 1 --name app --on s1 -v /own {IDLE}"));
+        lab.write("app/1", "/own/mark", "own");
+        let instance = lab.container("app/1").id;
+        for (line, message) in [
+            ("run -d --name box --server s1 -v rows:/v tiny", "volume rows is on s2"),
+            ("job add tiny 1 --name db --on s1 -v rows:/v", "volume rows is on s2"),
+            ("job upgrade app -v rows:/v", "volume rows is on s2"),
+        ] {
+            fails(lab, line, 6, message);
+        }
+        ok(lab, "volume add registered --server s2");
+        fails(lab, "job upgrade app -v registered:/v", 6, "app/1 has its data on s1, but volume registered is on s2");
+        assert_eq!(lab.container("app/1").id, instance);
+
+        ok(lab, "job delete app");
+        fails(lab, &format!("job add tiny 1 --name app --on s2 -v /own {IDLE}"), 6, "app/1 would start without its data");
+        ok(lab, &format!("job add tiny 1 --name app -v /own {IDLE}"));
+        assert_eq!(lab.read("app/1", "/own/mark").unwrap(), "own");
     });
 }

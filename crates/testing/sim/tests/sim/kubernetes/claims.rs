@@ -4,7 +4,10 @@ use super::requests::{
     APPS, CLAIMS, CLASSES, CORE, SETS, VOLUMES, claim, create, delete, deployment, edit, expect, get, nodes, pods, settle,
     stateful_set,
 };
-use crate::commands::harness::{Lab, ok, with_tiny};
+use crate::commands::{
+    docker_data::{docker, filter},
+    harness::{Lab, fails, ok, with_tiny},
+};
 use http::Method;
 use serde_json::{Value, json};
 
@@ -178,6 +181,40 @@ fn the_volume_of_a_slot_is_retained_on_request_and_moves_to_another_claim() {
         create(lab, DEPLOYMENTS, &user("reader", "old"));
         settle();
         assert_eq!(read(lab, "reader/1"), "second");
+    });
+}
+
+#[test]
+fn no_other_entrance_deletes_a_volume_that_is_bound_or_retained() {
+    with_tiny(1, |lab| {
+        create(lab, CLAIMS, &claim("kept"));
+        fill(lab, "kept", "s1", "retained");
+        create(lab, SETS, &database(1));
+        settle();
+        lab.write("db--sts/1", FILE, "bound");
+        let path = volume_path(lab, "kept");
+        edit(lab, 200, &path, |volume| volume["spec"]["persistentVolumeReclaimPolicy"] = json!("Retain"));
+        delete(lab, &format!("{SETS}/db"));
+        delete(lab, &format!("{CLAIMS}/kept"));
+        settle();
+
+        let volumes = ok(lab, "volume list -q").stdout;
+        assert_eq!(volumes.lines().count(), 2);
+        docker(lab, 200, (Method::POST, &format!("/volumes/prune?{}", filter("all"))), &Value::Null);
+        let dangling = docker(lab, 200, (Method::GET, &format!("/volumes?{}", filter("dangling"))), &Value::Null);
+        assert_eq!(dangling["Volumes"], json!([]));
+        assert_eq!(ok(lab, "volume list -q --filter dangling=true").stdout + &ok(lab, "volume prune -af").stdout, "");
+        for volume in volumes.lines() {
+            let cause = if volume == "kept" { "the reclaim policy Retain" } else { "is bound to the claim" };
+            fails(lab, &format!("volume delete {volume}"), 4, cause);
+        }
+        create(lab, SETS, &database(1));
+        settle();
+        assert_eq!(read(lab, "db--sts/1"), "bound");
+
+        delete(lab, &path);
+        settle();
+        assert_eq!(ok(lab, "volume prune -af").text(), "kept");
     });
 }
 

@@ -16,7 +16,7 @@ use api::{
 use cluster::Transaction;
 use kubemap::{
     claims::{self, Backing, Claim, ClaimTemplate, PersistentVolume, Phase, TemplateSlot},
-    status::{FormerIdentity, Snapshot},
+    status::FormerIdentity,
 };
 use kubeobject::Kind;
 
@@ -24,14 +24,6 @@ fn stage_mark(txn: &mut Transaction, id: &ManifestId) -> Result<()> {
     let now = txn.now();
     stage_stored(txn, id)?;
     txn.edit_metadata(&id.object(), |metadata| claims::mark_deleted(metadata, Some(now)))
-}
-
-/// Whether the data of a claim outlives it. It does if the claim has lost its PersistentVolume, whose policy is then unknown.
-pub fn keeps_data(snapshot: Snapshot<'_>, claim: &Claim<'_>) -> bool {
-    match &claim.persistent_volume {
-        Some(name) => PersistentVolume::find(snapshot, name).is_none_or(PersistentVolume::is_retained),
-        None => claim.is_bound && claims::class_retains(snapshot, claim.spec),
-    }
 }
 
 /// Whether a terminating claim can be removed, once the volume of its slot has been deleted.
@@ -63,7 +55,7 @@ impl Manifests {
     pub(in crate::kubernetes::manifests) fn stage_release(txn: &mut Transaction, id: &ManifestId) -> Result<()> {
         let state = txn.state();
         let snapshot = id.snapshot(&state);
-        let Some(claim) = Claim::find(snapshot, &id.name).filter(|claim| claim.is_bound && keeps_data(snapshot, claim)) else {
+        let Some(claim) = Claim::find(snapshot, &id.name).filter(|claim| claim.is_bound && claim.keeps_data(snapshot)) else {
             return Ok(());
         };
         if state.volumes.get(&claim.volume).is_some_and(|volume| volume.external.is_none()) {
@@ -148,7 +140,7 @@ pub fn check_nothing_retained(state: &ClusterState, project: ProjectId) -> Resul
     let is_own = |name: &String| project.owns(name) && !admit::volume::views_named(state, name).is_empty();
     let retained = PersistentVolume::all(snapshot).filter(|volume| volume.is_retained());
     let mut volumes = retained.filter_map(|volume| if let Backing::Volume(name) = volume.backing() { Some(name) } else { None });
-    let unstored = || Claim::all(snapshot).filter(|claim| claim.persistent_volume.is_none() && keeps_data(snapshot, claim));
+    let unstored = || Claim::all(snapshot).filter(|claim| claim.persistent_volume.is_none() && claim.keeps_data(snapshot));
     match volumes.find(is_own).or_else(|| unstored().map(|claim| claim.volume).find(is_own)) {
         Some(name) => Err(Error::conflict(format!(
             "its volume {} has the reclaim policy Retain; copy the data, and then change the policy or delete the PersistentVolume",

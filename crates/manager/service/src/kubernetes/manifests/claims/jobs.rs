@@ -13,7 +13,7 @@ use api::{
 use cluster::Transaction;
 use kubemap::claims::{self, Claim, ClaimTemplate};
 use kubeobject::Kind;
-use plan::storage::locality::holders;
+use plan::storage::inventory::holders;
 
 /// A workload whose job mounts claims.
 pub struct User<'a> {

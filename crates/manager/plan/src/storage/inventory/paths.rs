@@ -10,19 +10,19 @@ use std::collections::BTreeSet;
 
 /// Returns the record of a container's image. Returns `None` if the image's tag now points to another digest and the image has no
 /// other name.
-pub(super) fn image_of<'a>(state: &'a ClusterState, container: &ContainerTemplate) -> Option<&'a ImageRecord> {
+pub(crate) fn image_of<'a>(state: &'a ClusterState, container: &ContainerTemplate) -> Option<&'a ImageRecord> {
     let digest = container.image.digest.as_ref()?;
     let named = normalise(&container.image.name).ok().and_then(|name| state.images.get(&name));
     named.into_iter().chain(state.images.values()).find(|record| record.digest == *digest).map(AsRef::as_ref)
 }
 
 /// The paths that a container's image declares with `VOLUME`.
-pub(super) fn declared_volumes<'a>(state: &'a ClusterState, container: &ContainerTemplate) -> &'a [String] {
+pub(crate) fn declared_volumes<'a>(state: &'a ClusterState, container: &ContainerTemplate) -> &'a [String] {
     image_of(state, container).map_or(&[], |record| record.config.volumes.as_slice())
 }
 
 /// The paths of a template's anonymous volumes, and of the named volumes of its slots.
-pub(super) fn anonymous_paths<'a>(state: &'a ClusterState, template: &'a PodTemplate) -> BTreeSet<&'a str> {
+pub(crate) fn anonymous_paths<'a>(state: &'a ClusterState, template: &'a PodTemplate) -> BTreeSet<&'a str> {
     let named = template.containers.iter().flat_map(|container| &container.slot_mounts).map(|mount| mount.target.as_str());
     let unnamed =
         template.containers.iter().flat_map(|container| anonymous::paths(container, declared_volumes(state, container)));
@@ -35,7 +35,7 @@ pub(crate) fn has_anonymous_volumes(state: &ClusterState, template: &PodTemplate
 }
 
 /// Returns the host directories and files that a template mounts writable. Devices and sockets are not data and are omitted.
-pub(super) fn host_paths(template: &PodTemplate) -> BTreeSet<&str> {
+pub(crate) fn host_paths(template: &PodTemplate) -> BTreeSet<&str> {
     let writable = template.containers.iter().flat_map(|container| &container.mounts).filter(|mount| !mount.read_only);
     let is_data = |path: &&str| path.starts_with('/') && !anonymous::is_kernel_path(path) && !path.ends_with(".sock");
     writable.map(|mount| mount.source.as_str()).filter(is_data).collect()
@@ -43,7 +43,7 @@ pub(super) fn host_paths(template: &PodTemplate) -> BTreeSet<&str> {
 
 /// Returns the template's volumes that are not registered in the cluster state. Several servers may each have a different volume
 /// of such a name.
-pub(super) fn unrecorded_volumes<'a>(state: &ClusterState, template: &'a PodTemplate) -> BTreeSet<&'a str> {
+pub(crate) fn unrecorded_volumes<'a>(state: &ClusterState, template: &'a PodTemplate) -> BTreeSet<&'a str> {
     template.volumes().filter(|volume| !state.volumes.contains_key(*volume)).collect()
 }
 
@@ -82,7 +82,7 @@ pub fn carry_volumes(state: &ClusterState, job: &Name, previous: Option<&PodTemp
 }
 
 /// Whether a server has reported a volume of this name.
-pub(super) fn has_volume(state: &ClusterState, server: &Name, volume: &str) -> bool {
+pub(crate) fn has_volume(state: &ClusterState, server: &Name, volume: &str) -> bool {
     state.reports.get(server).is_some_and(|report| report.usage.volumes.contains(volume))
 }
 

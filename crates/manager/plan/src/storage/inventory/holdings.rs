@@ -1,12 +1,14 @@
 //! Lists the databases, containers and instances whose data the cluster has recorded on a server.
 
+use super::paths::has_anonymous_volumes;
 use crate::{
-    storage::{locality, volume::local},
+    storage::volume::local,
     workload::template::{effective_revision, template_of},
 };
 use api::{
     ClusterState, InstanceId, Name, Timestamp,
     cluster::generations::{ConflictCause, ConflictSubject, DataConflict},
+    plan::Placement,
     resource::{Db, Kind, Spec},
     spec::{ContainerSpec, PodTemplate},
     volume::{Volume, anonymous::Slot},
@@ -14,7 +16,7 @@ use api::{
 use std::{borrow::Cow, collections::BTreeSet};
 
 /// A database's primary, a container or a job's slot that has data on a server.
-pub(super) struct Holding<'a> {
+pub(crate) struct Holding<'a> {
     pub subject: ConflictSubject,
     pub name: String,
     pub server: &'a Name,
@@ -41,7 +43,7 @@ impl Holding<'_> {
 
     /// Whether `present` lacks one of the unregistered volumes.
     pub fn lacks_volumes(&self, state: &ClusterState, present: &BTreeSet<String>) -> bool {
-        let has_own = self.subject == ConflictSubject::Instance && locality::has_anonymous_volumes(state, &self.template);
+        let has_own = self.subject == ConflictSubject::Instance && has_anonymous_volumes(state, &self.template);
         !self.volumes(state).is_subset(present) || has_own && self.slot_volumes(present).is_empty()
     }
 
@@ -69,7 +71,7 @@ impl Holding<'_> {
 }
 
 /// Returns a conflict for a registered volume, or `None` if no server holds it.
-pub(super) fn volume_conflict(volume: &Volume, cause: ConflictCause, since: Timestamp) -> Option<DataConflict> {
+pub(crate) fn volume_conflict(volume: &Volume, cause: ConflictCause, since: Timestamp) -> Option<DataConflict> {
     Some(DataConflict {
         id: 0,
         subject: ConflictSubject::Volume,
@@ -86,12 +88,18 @@ pub(super) fn volume_conflict(volume: &Volume, cause: ConflictCause, since: Time
     })
 }
 
-pub(super) fn database<'a>(state: &'a ClusterState, name: &Name) -> Option<&'a Db> {
+pub(crate) fn database<'a>(state: &'a ClusterState, name: &Name) -> Option<&'a Db> {
     if let Spec::Db(db) = &state.records.get(Kind::Db, name)?.spec { Some(db) } else { None }
 }
 
+/// Returns the placement of the present container with this name, and not that of a predecessor.
+pub(crate) fn container_placement<'a>(state: &'a ClusterState, name: &str) -> Option<&'a Placement> {
+    let created = state.containers.get(name)?.created;
+    state.container_plans.get(name)?.placement.as_ref().filter(|placement| placement.belongs_to(created))
+}
+
 /// Returns everything that has data on this server.
-pub(super) fn on<'a>(state: &'a ClusterState, server: &'a Name) -> impl Iterator<Item = Holding<'a>> {
+pub(crate) fn on<'a>(state: &'a ClusterState, server: &'a Name) -> impl Iterator<Item = Holding<'a>> {
     let containers = state.containers.values().filter_map(|spec| of_container(state, spec));
     let slots = state.job_plans.iter().flat_map(move |(job, plan)| {
         let homes = plan.homes.iter().filter(move |home| home.server == *server);
@@ -101,7 +109,7 @@ pub(super) fn on<'a>(state: &'a ClusterState, server: &'a Name) -> impl Iterator
 }
 
 /// Returns the data of the database, container or instance with this name.
-pub(super) fn named<'a>(state: &'a ClusterState, name: &str) -> Option<Holding<'a>> {
+pub(crate) fn named<'a>(state: &'a ClusterState, name: &str) -> Option<Holding<'a>> {
     match Slot::from_instance_name(name) {
         Some(slot) => of_slot(state, slot),
         None => of_container(state, state.containers.get(name)?),
@@ -111,7 +119,7 @@ pub(super) fn named<'a>(state: &'a ClusterState, name: &str) -> Option<Holding<'
 /// Temporary containers have no data to keep, and neither have those of resources, except a database's primary. A
 /// container that is being moved still has its data on the source.
 fn of_container<'a>(state: &'a ClusterState, spec: &'a ContainerSpec) -> Option<Holding<'a>> {
-    let (placement, db) = (super::container_placement(state, spec.name.as_str())?, database(state, &spec.name));
+    let (placement, db) = (container_placement(state, spec.name.as_str())?, database(state, &spec.name));
     let is_parked = state.transfers.values().any(|transfer| transfer.parked.is_some() && transfer.source.name == spec.name);
     let subject = match state.owners.get(&spec.name) {
         Some((Kind::Db, _)) if db.is_some() => ConflictSubject::Database,

@@ -1,0 +1,133 @@
+//! Refuses a workload that would get an empty volume while the data of that volume is on another server.
+
+use super::{jobs::slot_volumes, location::existing_volumes, workers::is_unconfirmed};
+use crate::{
+    schedule::labels::is_allowed,
+    storage::{
+        inventory::{holders, paths::declared_volumes},
+        volume::{VolumeAffinity, affinities},
+    },
+};
+use api::{
+    ClusterState, Error, Name, Result,
+    plan::Home,
+    spec::{ContainerSpec, JobDefinition, JobSpec, PodTemplate},
+    volume::anonymous::Slot,
+};
+
+/// Returns a template's unregistered volumes that have data. A worker's unconfirmed report ties nothing to that worker.
+fn volumes_with_data<'t>(state: &ClusterState, template: &'t PodTemplate) -> Vec<VolumeAffinity<'t>> {
+    let mut all = existing_volumes(state, template);
+    all.retain(|one| one.servers.iter().any(|server| !is_unconfirmed(state, server, one.volume)));
+    all
+}
+
+fn refusal(workload: &str, data: &VolumeAffinity<'_>) -> Error {
+    let volume = data.volume;
+    let way_out = if Slot::from_volume_name(volume).is_some() {
+        format!("give that data up: roost volume delete {volume}")
+    } else {
+        format!("mount a volume of another name, or move the data: roost volume move {volume} <server>")
+    };
+    Error::not_placed(format!("{workload} would start without its data: {data}")).hint(format!("let it run there, or {way_out}"))
+}
+
+/// Rejects a container that is to run on a server which lacks one of its existing volumes.
+pub fn check_server(state: &ClusterState, spec: &ContainerSpec, server: &Name) -> Result<()> {
+    let elsewhere = volumes_with_data(state, &spec.template).into_iter().find(|one| !one.servers.contains(server));
+    elsewhere.map_or(Ok(()), |data| Err(refusal(spec.name.as_str(), &data)))
+}
+
+/// Like [`check_server`], for the server that a container's spec or address chooses. Any other container follows its volumes.
+pub fn check_chosen_server(state: &ClusterState, spec: &ContainerSpec) -> Result<()> {
+    let by_address = || {
+        let address = spec.address?;
+        state.servers.values().find(|server| server.subnet.contains(&address)).map(|server| &server.name)
+    };
+    let chosen = spec.server.as_ref().or_else(by_address).filter(|server| state.servers.contains_key(*server));
+    chosen.map_or(Ok(()), |server| check_server(state, spec, server))
+}
+
+/// Rejects a new job that leaves an existing volume behind. `homes` are the servers that its slots must run on.
+///
+/// A global job has a volume of each name on every server, and so have the further instances of any job.
+pub fn check_new_job(state: &ClusterState, spec: &JobSpec, homes: &[Home]) -> Result<()> {
+    if spec.placement.global {
+        return Ok(());
+    }
+    let count = spec.count.max(1);
+    // A slot waits for a server that has not reported, which may have the newer data.
+    let has = |home: &Home, servers: &[Name]| servers.contains(&home.server) || !state.reports.contains_key(&home.server);
+    for data in volumes_with_data(state, &spec.template) {
+        if !homes.iter().any(|home| home.slot <= count && has(home, &data.servers)) {
+            return Err(refusal(spec.name.as_str(), &data));
+        }
+    }
+    for number in slot_volumes(state, spec).into_keys().filter(|number| *number <= count) {
+        let (slot, home) = (Slot { job: spec.name.as_str(), number }, homes.iter().find(|home| home.slot == number));
+        for mount in spec.template.containers.iter().flat_map(|one| slot.mounts(one, declared_volumes(state, one))) {
+            let mut servers = Vec::from_iter(holders(state, &mount.source).into_iter().cloned());
+            let is_there = home.is_some_and(|home| has(home, &servers));
+            servers.retain(|server| !is_unconfirmed(state, server, &mount.source));
+            if !is_there && !servers.is_empty() {
+                return Err(refusal(&format!("{}/{number}", spec.name), &VolumeAffinity { volume: &mount.source, servers }));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns the servers of the slots that a job wants, as far as they have data.
+fn current_homes<'a>(state: &'a ClusterState, spec: &JobSpec) -> Vec<&'a Home> {
+    let homes = state.job_plans.get(&spec.name).into_iter().flat_map(|plan| &plan.homes);
+    homes.filter(|home| home.slot <= spec.count.max(1) && home.since >= spec.created).collect()
+}
+
+/// Rejects a changed job if none of its instances can reach the data of a volume that it adds. `before` is its earlier template.
+pub fn check_changed_job(state: &ClusterState, spec: &JobSpec, before: &PodTemplate) -> Result<()> {
+    // The planner itself makes a job wait for the volume of another job's slot.
+    let is_added = |volume: &str| Slot::from_volume_name(volume).is_none() && before.volumes().all(|old| old != volume);
+    if spec.placement.global || !spec.template.volumes().any(is_added) {
+        return Ok(());
+    }
+    let (homes, registered) = (current_homes(state, spec), affinities(state, &spec.template));
+    let all = volumes_with_data(state, &spec.template);
+    let can_follow = |server: &Name| {
+        (spec.placement.servers.is_empty() || spec.placement.servers.contains(server))
+            && registered.iter().chain(all.iter().filter(|_| spec.count <= 1)).all(|one| one.servers.contains(server))
+    };
+    for data in all.iter().filter(|one| is_added(one.volume)) {
+        let is_reached = if homes.is_empty() {
+            data.servers.iter().any(can_follow)
+        } else {
+            homes.iter().any(|home| data.servers.contains(&home.server))
+        };
+        if !is_reached {
+            return Err(refusal(spec.name.as_str(), data));
+        }
+    }
+    Ok(())
+}
+
+/// Rejects an upgrade whose constraints or volumes newly exclude a server that has the data of a slot. That slot could not be
+/// placed again after it had stopped.
+pub fn check_upgrade(state: &ClusterState, spec: &JobSpec, before: &JobDefinition) -> Result<()> {
+    if spec.placement.global {
+        return Ok(());
+    }
+    let mut added = affinities(state, &spec.template);
+    added.retain(|one| before.template.volumes().all(|old| old != one.volume));
+    for Home { slot, server, .. } in current_homes(state, spec) {
+        let refuse = |cause: String| Error::not_placed(format!("{}/{slot} has its data on {server}, but {cause}", spec.name));
+        if let Some(data) = added.iter().find(|one| !one.servers.contains(server)) {
+            let hint = format!("bring the data together: roost volume move {} {server}", data.volume);
+            return Err(refuse(data.to_string()).hint(hint));
+        }
+        let Some(own) = state.servers.get(server) else { continue };
+        if is_allowed(&before.placement, own) && !is_allowed(&spec.placement, own) {
+            return Err(refuse("the new placement excludes that server".to_owned())
+                .hint(format!("allow {server}, or move the data first: roost volume move <volume> <server>")));
+        }
+    }
+    Ok(())
+}
