@@ -83,8 +83,8 @@ fn check_rejections(lab: &Lab) {
     ok(lab, "rm -f other");
     // Only a job gets a second volume of a name that has data.
     ok(lab, "job add tiny --name second --global --on s2 --stop-timeout 0 -v sys:/data -- /bin/sleep 600");
-    ok(lab, "job delete second");
     script(lab, "run -d -p 8080:80 -v sys:/data s2:other tiny", "sleep 600");
+    ok(lab, "job delete second");
     fails(lab, "move app s2", 6, "8080");
     ok(lab, "rm -f other");
     fails(lab, "move sys s2", 4, "has a volume sys already");

@@ -1,6 +1,6 @@
 //! Tests `roost restore` of a whole cluster onto empty servers.
 
-use super::{backup_view, file, repository, restore_points, run_idle, sh, wait_for_volumes};
+use super::{add_twin_volume, backup_view, file, repository, restore_points, run_idle, sh, wait_for_volumes};
 use crate::{TIMEOUT, fails, ok, tree, volume_dir, words};
 use lab::{Lab, Output, eventually};
 
@@ -46,6 +46,7 @@ fn a_cluster_is_restored_with_only_the_passphrase() {
     lab.command(&words("secret add word -")).stdin("sesame-").run().assert_code(0);
     ok(lab, "volume add tree --driver btrfs --size 256M --server s2");
     run_idle(lab, "s1:one", "-v same:/same -p 8080:80", "echo 1 > /own; echo one > /same/file");
+    add_twin_volume(lab, "s2", "same");
     run_idle(
         lab,
         "s2:two",

@@ -1,6 +1,8 @@
 //! Tests backing up and restoring jobs, on their own and as part of a cluster backup.
 
-use super::{assert_prints, repository, retry_until_ok, run_idle, set_value, wait_for_content, wait_for_volumes};
+use super::{
+    add_twin_volume, assert_prints, repository, retry_until_ok, run_idle, set_value, wait_for_content, wait_for_volumes,
+};
 use crate::{fails, ok, script, volume_dir, words};
 use lab::Lab;
 use std::fs;
@@ -28,6 +30,7 @@ fn cluster() -> Lab {
     ok(&lab, &format!("addjob tiny 2 --name work {flags} -- /bin/sleep 3000"));
     script(&lab, "exec work/1", "echo one > /queue/file; echo 1 > /cache/slot");
     script(&lab, "exec work/2", "echo two > /queue/file; echo 2 > /cache/slot");
+    add_twin_volume(&lab, "s1", "queue");
     run_idle(&lab, "s1:other", "-v queue:/queue", "echo unrelated > /queue/file");
     wait_for_volumes(&lab, 5);
     lab

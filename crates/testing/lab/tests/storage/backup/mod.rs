@@ -61,6 +61,16 @@ fn run_idle(lab: &Lab, name: &str, flags: &str, then: &str) {
     script(lab, &format!("exec {name}"), then);
 }
 
+/// Gives a server its own volume of a name that other servers have, which only a job can do.
+fn add_twin_volume(lab: &Lab, server: &str, volume: &str) {
+    ok(lab, &format!("job add tiny --name twin --global --on {server} --stop-timeout 0 -v {volume}:/v -- /bin/sleep 3000"));
+    eventually(TIMEOUT, "the volume is reported", || {
+        let volumes = lab.json(&words("volume list"));
+        volumes.as_array().unwrap().iter().any(|one| one["name"] == volume && one["server"] == server)
+    });
+    ok(lab, "job delete twin");
+}
+
 fn wait_for_volumes(lab: &Lab, count: usize) {
     eventually(TIMEOUT, "the volumes are reported", || lab.json(&words("volume list")).as_array().unwrap().len() >= count);
 }
