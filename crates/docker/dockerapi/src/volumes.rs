@@ -158,7 +158,10 @@ async fn prune(call: Call) -> Reply {
         let labels = view.record.as_ref().map(|record| record.labels.clone()).unwrap_or_default();
         let is_selected = (includes_named || volume::is_anonymous(&view.name)) && filters.matches(&labels, |_, _| true);
         if is_selected && volume::is_prunable(&view) {
-            match remove_from(client, &view.name, view.server.as_ref()).await {
+            // The manager keeps a volume that has gained an owner since the list was made.
+            let on = view.server.as_ref().map(|server| format!("&server={server}")).unwrap_or_default();
+            let target = format!("{}?dangling=true{on}", path_of(&view.name, None));
+            match client.delete::<_, ChangeSummary>(&target, &()).await.map(drop) {
                 Err(error) if matches!(error.kind, Kind::Conflict | Kind::NotFound | Kind::Unreachable) => {}
                 outcome => deleted.push(outcome.map(|()| view.name)?),
             }

@@ -18,6 +18,7 @@ use plan::storage::{
     conflicts,
     inventory::{Inventory, References, Tie, volume_names},
 };
+use std::collections::BTreeSet;
 
 /// Returns the inventory. It is complete for the data in `scope`.
 pub fn inventory(cached: &CachedState, scope: ProjectScope) -> Inventory<'_> {
@@ -55,10 +56,10 @@ pub fn inventory(cached: &CachedState, scope: ProjectScope) -> Inventory<'_> {
 /// Returns the volumes that nothing owns or retains, which are the ones that a prune covers.
 pub fn unowned_volumes(cached: &CachedState, scope: ProjectScope) -> Vec<VolumeView> {
     let pieces = inventory(cached, scope).list(scope).into_iter().filter(|piece| piece.is_volume() && piece.owners.is_empty());
-    let views = pieces.filter_map(|piece| {
-        admit::volume::views_named(&cached.state, &piece.name).into_iter().find(|view| view.server == piece.server)
-    });
-    views.collect()
+    let unowned = BTreeSet::from_iter(pieces.map(|piece| (piece.name, piece.server)));
+    let names = BTreeSet::from_iter(unowned.iter().map(|(name, _)| name));
+    let views = names.into_iter().flat_map(|name| admit::volume::views_named(&cached.state, name));
+    views.filter(|view| unowned.contains(&(view.name.clone(), view.server.clone()))).collect()
 }
 
 /// Returns the text by which a backup's status names the backup, the saved object and the repository that it describes.

@@ -24,7 +24,7 @@ use axum::{
 use futures_util::TryStreamExt as _;
 use schemars::JsonSchema;
 use serde::Deserialize;
-use service::storage::volumes::{Selector, Volumes};
+use service::storage::volumes::{Cover, Deletion, Selector, Volumes};
 use tokio_util::io::StreamReader;
 use wire::server::{Body, Json};
 
@@ -45,7 +45,7 @@ pub const OPERATIONS: &[Operation] = &[
         .request_body::<VolumeSettings>()
         .json_response::<ChangeSummary>(),
     op::delete("/v1/volumes/{volume}", "delete_volume", "Delete an unused volume")
-        .query::<VolumeChangeQuery>()
+        .query::<VolumeDeleteQuery>()
         .json_response::<ChangeSummary>(),
     op::put("/v1/volumes/{volume}/archive", "import_volume", "Create a volume with the files of a tar archive")
         .query::<VolumeImportQuery>()
@@ -102,6 +102,20 @@ struct VolumeListQuery {
     /// List only the volumes that nothing mounts, owns or retains.
     #[serde(default)]
     dangling: bool,
+}
+
+/// The query parameters for deleting a volume.
+#[derive(Deserialize, JsonSchema)]
+struct VolumeDeleteQuery {
+    /// The server, if several servers have a volume with this name.
+    #[serde(default)]
+    server: Option<Name>,
+    /// Delete the volume only if nothing mounts, owns or retains it.
+    #[serde(default)]
+    dangling: bool,
+    /// Report what would be done, without changing anything.
+    #[serde(default)]
+    dry_run: bool,
 }
 
 /// The query parameters that choose among volumes with the same name.
@@ -186,9 +200,10 @@ async fn set(
 async fn remove(
     Acting { subject: volumes, actor }: Acting<Volumes>,
     Named(name): Named<String>,
-    Query(query): Query<VolumeChangeQuery>,
+    Query(query): Query<VolumeDeleteQuery>,
 ) -> JsonResult<ChangeSummary> {
-    Ok(Json(volumes.remove(&actor, Selector { name, server: query.server }, query.dry_run).await?))
+    let cover = if query.dangling { Cover::Prune } else { Cover::Name };
+    Ok(Json(volumes.remove(&actor, Deletion { name, server: query.server, cover }, query.dry_run).await?))
 }
 
 async fn start_move(

@@ -1,7 +1,7 @@
 //! Deletes volumes. Every entrance deletes them here, after the inventory has confirmed that the command covers the data.
 
 use super::{
-    Selector, Volumes,
+    Volumes,
     changes::CONFIRM_TIMEOUT,
     records::{create_order, volume_key},
     show::servers,
@@ -30,9 +30,9 @@ pub struct Deletion {
 }
 
 impl Volumes {
-    /// Deletes a volume that a user has named. It completes even if the caller stops waiting.
-    pub async fn remove(&self, actor: &Actor, Selector { name, server }: Selector, dry_run: bool) -> Result<ChangeSummary> {
-        let (own, actor, deletion) = (self.clone(), actor.clone(), Deletion { name, server, cover: Cover::Name });
+    /// Deletes a volume that a request names. It completes even if the caller stops waiting.
+    pub async fn remove(&self, actor: &Actor, deletion: Deletion, dry_run: bool) -> Result<ChangeSummary> {
+        let (own, actor) = (self.clone(), actor.clone());
         self.run_detached(async move { own.delete_volume_if(&actor, &deletion, dry_run, |_| Ok(())).await }).await
     }
 

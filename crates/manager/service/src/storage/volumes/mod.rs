@@ -20,6 +20,7 @@ pub(crate) use changes::stage_created;
 pub use declared::stage_declared;
 pub use deletion::Deletion;
 pub use moving::VolumeMove;
+pub use plan::storage::inventory::Cover;
 pub(crate) use records::stage_state;
 pub use records::volume_key;
 pub use shared_storage::SharedStorage;
