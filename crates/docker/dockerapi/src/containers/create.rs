@@ -55,6 +55,7 @@ pub async fn create(call: Call) -> Reply {
         // The manager refuses the client's server if the data of a volume is on another one.
         Err(error) if error.kind == Kind::NotPlaced && may_follow_volumes => {
             draft.spec.server = None;
+            draft.notes.deferred_ports.clear();
             store(client, &mut draft, &name).await?
         }
         stored => stored?,

@@ -115,6 +115,9 @@ fn change(state: &ClusterState, spec: &JobSpec, request: DefineRequest<'_>, now:
         fresh.paused = paused.unwrap_or(false);
     }
     check_changed(state, &current, &fresh)?;
+    if mode == DefineMode::Apply {
+        plan::storage::locality::check_upgrade(state, &fresh, &current)?;
+    }
     Ok(if fresh == *spec { Defined::Unchanged } else { Defined::Changed(fresh) })
 }
 

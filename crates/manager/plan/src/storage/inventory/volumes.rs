@@ -21,7 +21,7 @@ pub struct VolumePlace<'a> {
 }
 
 /// Returns the servers that have a volume on disk. If no server has reported the volume yet, returns the servers of the
-/// containers that mount it.
+/// containers that mount it, and the servers without a report on which a job that mounts it has data.
 pub fn holders<'a>(state: &'a ClusterState, volume: &str) -> BTreeSet<&'a Name> {
     if let Some(record) = state.volumes.get(volume) {
         return record.holder.iter().collect();
@@ -32,7 +32,15 @@ pub fn holders<'a>(state: &'a ClusterState, volume: &str) -> BTreeSet<&'a Name> 
     }
     let users = state.containers.values().filter(|spec| spec.template.volumes().any(|own| own == volume));
     let placed = users.flat_map(|spec| servers_of(state, Owner::Container(&spec.name)));
-    placed.filter(|server| state.servers.contains_key(*server)).collect()
+    let mut all: BTreeSet<&Name> = placed.filter(|server| state.servers.contains_key(*server)).collect();
+    let silent: BTreeSet<&Name> = state.servers.keys().filter(|server| !state.reports.contains_key(*server)).collect();
+    if !silent.is_empty() {
+        for spec in state.jobs.values().filter(|spec| spec.template.volumes().any(|own| own == volume)) {
+            let homes = state.job_plans.get(&spec.name).into_iter().flat_map(|plan| &plan.homes);
+            all.extend(homes.map(|home| &home.server).filter(|server| silent.contains(server)));
+        }
+    }
+    all
 }
 
 /// Returns the name of every volume in a scope that is registered, or that a server has reported.

@@ -4,8 +4,11 @@ use super::{jobs::slot_volumes, location::existing_volumes, workers::is_unconfir
 use crate::{
     schedule::labels::is_allowed,
     storage::{
-        inventory::{holders, paths::declared_volumes},
-        volume::{VolumeAffinity, affinities},
+        inventory::{
+            holders,
+            paths::{declared_volumes, has_volume},
+        },
+        volume::{VolumeAffinity, affinities, mounting, servers_of},
     },
 };
 use api::{
@@ -25,16 +28,27 @@ fn volumes_with_data<'t>(state: &ClusterState, template: &'t PodTemplate) -> Vec
 fn refusal(workload: &str, data: &VolumeAffinity<'_>) -> Error {
     let volume = data.volume;
     let way_out = if Slot::from_volume_name(volume).is_some() {
-        format!("give that data up: roost volume delete {volume}")
-    } else {
+        let on = data.servers.first().map(|server| format!(" --server {server}")).unwrap_or_default();
+        format!("give that data up: roost volume delete {volume}{on}")
+    } else if data.servers.len() == 1 {
         format!("mount a volume of another name, or move the data: roost volume move {volume} <server>")
+    } else {
+        // A volume can be moved only if its name is unique.
+        "mount a volume of another name; a global job has a volume of one name on each server".to_owned()
     };
     Error::not_placed(format!("{workload} would start without its data: {data}")).hint(format!("let it run there, or {way_out}"))
 }
 
+/// Whether a workload on this server already mounts a named volume, which the server may not have reported yet.
+fn is_mounted_on(state: &ClusterState, volume: &str, server: &Name) -> bool {
+    mounting(state, volume)
+        .any(|(owner, template)| template.volumes().any(|own| own == volume) && servers_of(state, owner).contains(server))
+}
+
 /// Rejects a container that is to run on a server which lacks one of its existing volumes.
 pub fn check_server(state: &ClusterState, spec: &ContainerSpec, server: &Name) -> Result<()> {
-    let elsewhere = volumes_with_data(state, &spec.template).into_iter().find(|one| !one.servers.contains(server));
+    let mut all = volumes_with_data(state, &spec.template).into_iter();
+    let elsewhere = all.find(|one| !one.servers.contains(server) && !is_mounted_on(state, one.volume, server));
     elsewhere.map_or(Ok(()), |data| Err(refusal(spec.name.as_str(), &data)))
 }
 
@@ -66,6 +80,10 @@ pub fn check_new_job(state: &ClusterState, spec: &JobSpec, homes: &[Home]) -> Re
     for number in slot_volumes(state, spec).into_keys().filter(|number| *number <= count) {
         let (slot, home) = (Slot { job: spec.name.as_str(), number }, homes.iter().find(|home| home.slot == number));
         for mount in spec.template.containers.iter().flat_map(|one| slot.mounts(one, declared_volumes(state, one))) {
+            // This is the usual case, and avoids a search of all servers for each slot.
+            if home.is_some_and(|home| has_volume(state, &home.server, &mount.source)) {
+                continue;
+            }
             let mut servers = Vec::from_iter(holders(state, &mount.source).into_iter().cloned());
             let is_there = home.is_some_and(|home| has(home, &servers));
             servers.retain(|server| !is_unconfirmed(state, server, &mount.source));
@@ -80,7 +98,8 @@ pub fn check_new_job(state: &ClusterState, spec: &JobSpec, homes: &[Home]) -> Re
 /// Returns the servers of the slots that a job wants, as far as they have data.
 fn current_homes<'a>(state: &'a ClusterState, spec: &JobSpec) -> Vec<&'a Home> {
     let homes = state.job_plans.get(&spec.name).into_iter().flat_map(|plan| &plan.homes);
-    homes.filter(|home| home.slot <= spec.count.max(1) && home.since >= spec.created).collect()
+    let is_emptied = |home: &Home| spec.emptied.iter().any(|one| one.slot == home.slot && home.since < one.at);
+    homes.filter(|home| home.slot <= spec.count.max(1) && home.since >= spec.created && !is_emptied(home)).collect()
 }
 
 /// Rejects a changed job if none of its instances can reach the data of a volume that it adds. `before` is its earlier template.
@@ -125,8 +144,10 @@ pub fn check_upgrade(state: &ClusterState, spec: &JobSpec, before: &JobDefinitio
         }
         let Some(own) = state.servers.get(server) else { continue };
         if is_allowed(&before.placement, own) && !is_allowed(&spec.placement, own) {
-            return Err(refuse("the new placement excludes that server".to_owned())
-                .hint(format!("allow {server}, or move the data first: roost volume move <volume> <server>")));
+            return Err(refuse("the new placement excludes that server".to_owned()).hint(format!(
+                "allow {server}, or move its named volumes first: roost volume move <volume> <server>; \
+                 to start without the data, delete the job and its volumes, and add it again"
+            )));
         }
     }
     Ok(())

@@ -1,7 +1,10 @@
 //! Tests the inventory of data, and which commands its owners keep the data from.
 
 use crate::{
-    storage::inventory::{Cover, Inventory, Piece, References, Tie},
+    storage::{
+        inventory::{Cover, Inventory, Piece, References, Tie, holders},
+        locality::check_server,
+    },
     tests::simulation::{name, world},
 };
 use api::{
@@ -44,4 +47,22 @@ fn each_tie_keeps_data_from_the_commands_that_do_not_cover_it() {
         let covered = [Cover::Prune, Cover::Name, Cover::Owner].map(|cover| piece.check_covered(cover, |_| false).is_ok());
         assert_eq!(covered, expected, "{tie:?}");
     }
+}
+
+#[test]
+fn the_volume_of_a_job_is_known_on_a_server_that_has_not_reported() {
+    let mut world = world(&format!("{SERVERS}\njob db 1 volume=data on=s2\nsettle"));
+    world.state.reports.remove("s2");
+    assert_eq!(Vec::from_iter(holders(&world.state, "data")), [&name("s2")]);
+    assert!(holders(&world.state, "other").is_empty());
+}
+
+#[test]
+fn a_container_may_join_a_workload_whose_volume_is_not_reported_yet() {
+    let mut world = world(&format!("{SERVERS}\ncontainer a volume=data server=s1\ncontainer b volume=data server=s2\nsettle"));
+    world.state.reports.remove("s2");
+    let spec = world.state.containers["a"].clone();
+    check_server(&world.state, &spec, &name("s2")).unwrap();
+    world.state.containers.remove("b");
+    assert!(check_server(&world.state, &spec, &name("s2")).unwrap_err().message.ends_with("volume data is on s1"));
 }

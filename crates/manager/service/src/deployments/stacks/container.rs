@@ -57,10 +57,10 @@ pub(super) fn stage(txn: &mut Transaction, wanted: Wanted<'_>, keys: &Keys) -> R
     without.container_plans.remove(name);
     admit::references::check_no_rendered_files(&wanted.template)?;
     let fresh = admit::container::prepare(&without, new_spec(name, wanted, txn), txn.now())?;
-    locality::check_chosen_server(&without, &fresh)?;
+    locality::check_chosen_server(&state, &fresh)?;
     if !needs_replacement(&state, before, &fresh) {
         for server in plan::storage::volume::servers_of(&state, Owner::Container(name)) {
-            locality::check_server(&without, &fresh, server)?;
+            locality::check_server(&state, &fresh, server)?;
         }
         let starts = (before.power, fresh.power) == (Power::Off, Power::On) && plan::quota::has_exited(&state, before);
         let restarts = before.restarts + u32::from(starts || needs_restart(&before.template, &fresh.template));

@@ -93,6 +93,21 @@ fn one_compose_program_at_a_time_runs_a_project() {
 }
 
 #[test]
+fn a_service_is_not_constrained_away_from_its_anonymous_volume() {
+    with_tiny(2, |lab| {
+        let on = |server: &str| format!("volumes: [/own], deploy: {{placement: {{constraints: [node.hostname == {server}]}}}}");
+        project(lab, &[("db", &on("s1"))], "");
+        compose(lab, "up -d", 0);
+        advance(Duration::from_secs(5));
+        let instance = lab.container("shop-db/1").id;
+        project(lab, &[("db", &on("s2"))], "");
+        let refused = compose(lab, "up -d", 6);
+        assert!(refused.stderr.contains("shop-db/1 has its data on s1"), "{refused}");
+        assert_eq!(lab.container("shop-db/1").id, instance);
+    });
+}
+
+#[test]
 fn the_anonymous_volumes_of_a_service_are_named_before_they_are_deleted() {
     with_tiny(1, |lab| {
         project(lab, &[("db", "volumes: [/anonymous]")], "");
