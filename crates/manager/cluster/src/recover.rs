@@ -27,7 +27,10 @@ use api::{
 };
 use bytes::Bytes;
 use imbl::OrdMap;
-pub use plan::backup::consolidate::{ServerContents, volume_name};
+pub use plan::backup::{
+    advice, choice,
+    consolidate::{ServerContents, volume_name},
+};
 use serde::Serialize;
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,5 +1,6 @@
 //! Finds the restore points that must not expire because they have the last copy of a volume's data.
 
+use super::lineage;
 use api::{
     Name, Span,
     backup::{Hold, Loss, Point, ResticSnapshot, Subject, VolumeStats},
@@ -19,6 +20,8 @@ const DELETED_VOLUME_HOLD: Span = Span::seconds(30 * 86_400);
 pub(super) struct Inventory<'a> {
     pub point: &'a Point,
     volumes: BTreeMap<String, BTreeMap<Name, VolumeStats>>,
+    /// The tags that say which earlier volumes these continue.
+    tags: Vec<String>,
 }
 
 /// A detected loss of data: the hold that keeps the last restore point with the data from expiring, and the later restore point
@@ -31,12 +34,10 @@ pub(super) struct Finding<'a> {
 impl<'a> Inventory<'a> {
     pub fn new(point: &'a Point, snapshots: &[ResticSnapshot]) -> Self {
         let mut volumes: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
-        for (server, id) in &point.parts {
-            for stats in snapshots.iter().find(|saved| saved.id == *id).and_then(VolumeStats::from_snapshot).unwrap_or_default() {
-                volumes.entry(stats.name.clone()).or_default().insert(server.clone(), stats);
-            }
+        for (server, stats) in lineage::volumes_of(point, snapshots) {
+            volumes.entry(stats.name.clone()).or_default().insert(server.clone(), stats);
         }
-        Self { point, volumes }
+        Self { point, volumes, tags: lineage::tags_of(point, snapshots).to_vec() }
     }
 
     fn volumes_named(&self, name: &str) -> impl Iterator<Item = (&Name, &VolumeStats)> {
@@ -46,8 +47,11 @@ impl<'a> Inventory<'a> {
     /// Returns how the volume `old` of this restore point was lost, and the later restore point that shows the loss. Returns
     /// `None` if a later one still has the volume's data.
     fn loss(&self, server: &Name, old: &VolumeStats, later: &[&Self]) -> Option<(Loss, &'a Point)> {
+        let continuation = lineage::continuation_tag(server.as_str(), old);
         let successor = later.iter().find_map(|next| {
-            let (_, new) = next.volumes_named(&old.name).find(|(holder, new)| is_same_volume(old, new, *holder == server))?;
+            let (_, new) = next
+                .volumes_named(&old.name)
+                .find(|(holder, new)| is_same_volume(old, new, *holder == server) || next.tags.contains(&continuation))?;
             Some((new, next.point))
         });
         if successor.is_some_and(|(new, _)| !has_shrunk(old, new))

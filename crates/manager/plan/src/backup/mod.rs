@@ -1,11 +1,16 @@
 //! Decisions about backups: when one is due, what it saves, what has expired, and how it is restored.
 
+pub mod advice;
+pub mod choice;
 pub mod consolidate;
 pub mod contents;
 mod hold;
 pub mod job;
+pub mod lineage;
 pub mod omitted;
 pub mod path;
+#[cfg(test)]
+mod restore_tests;
 pub mod restored_container;
 pub mod retention;
 

@@ -63,6 +63,15 @@ pub fn repair(repository: &str) -> Result<()> {
     with_repository(repository, |all| all.iter_mut().for_each(|snapshot| snapshot.is_damaged = false))
 }
 
+/// Makes a repository's snapshots look like those of a cluster that was founded earlier.
+pub fn disown(repository: &str) -> Result<()> {
+    let (prefix, other) = (ResticSnapshot::tag("cluster", ""), ResticSnapshot::tag("cluster", 1));
+    with_repository(repository, |all| {
+        let tags = all.iter_mut().flat_map(|snapshot| &mut snapshot.listed.tags);
+        tags.filter(|tag| tag.starts_with(&prefix)).for_each(|tag| tag.clone_from(&other));
+    })
+}
+
 fn with_repository<T>(location: &str, action: impl FnOnce(&mut Vec<Snapshot>) -> T) -> Result<T> {
     let missing = || Error::not_found(format!("there is no repository in {location}"));
     REPOSITORIES.with_borrow_mut(|all| all.get_mut(location).map(action).ok_or_else(missing))

@@ -132,7 +132,14 @@ fn points(cx: &Context, all: &[Point]) -> Table {
             (true, false) => Text::status(Tone::Good, "complete"),
         };
         let actions = buttons(cx, &[&RESTORE, &REPLACE], &[("name", cx.value("name")), ("point", point.id.as_str())]);
-        vec![Text::code(&point.id), state, time(point.time), Text::plain(point.size), Text::Buttons(actions)]
+        vec![
+            Text::code(&point.id),
+            state,
+            time(point.time),
+            Text::plain(point.size),
+            time(point.series.cluster),
+            Text::Buttons(actions),
+        ]
     });
-    cx.paged(Table::new(&["Point", "State", "Time", "Size", "Actions"], rows.collect()))
+    cx.paged(Table::new(&["Point", "State", "Time", "Size", "Cluster founded", "Actions"], rows.collect()))
 }

@@ -14,13 +14,17 @@ use crate::{
 };
 use api::{
     ClusterState, Error, Name, Result, Timestamp,
-    backup::{Point, Recovery, Subject, contents},
+    backup::{Point, Recovery, ResticSnapshot, Subject, contents},
     cluster::server::ServerSpec,
     collections::CollectMap as _,
     path,
 };
 use backup::{Index, Scratch, error_context};
-use control::recover::{RecoveredStore, ServerContents};
+use control::recover::{
+    RecoveredStore, ServerContents,
+    advice::{Advice, quoted},
+    choice::Request,
+};
 use std::{
     collections::BTreeMap,
     fs::{self, File},
@@ -88,9 +92,21 @@ fn scratch(request: &Recovery, name: &str) -> Result<Scratch> {
     Scratch::new(request.access.clone(), &config::state_path(SCRATCH_DIR).join(name))
 }
 
+/// Returns the command line of a restore, without its `--point` and its keys.
+fn command_line(request: &Recovery) -> String {
+    let mut words = vec![format!("roost restore {}", quoted(&request.access.repository))];
+    words.extend(request.server.iter().map(|server| format!("--server {server}")));
+    words.extend(request.all.then(|| "--all".to_owned()));
+    words.extend(request.advertise.map(|address| format!("--advertise {address}")));
+    words.extend(request.manager.map(|address| format!("--manager {address}")));
+    words.join(" ")
+}
+
 struct Restoration<'a> {
     request: &'a Recovery,
     point: Point,
+    /// All snapshots of the repository.
+    snapshots: Vec<ResticSnapshot>,
     indexes: BTreeMap<Name, Index>,
     state: RecoveredStore,
     keys: String,
@@ -99,20 +115,22 @@ struct Restoration<'a> {
 impl<'a> Restoration<'a> {
     fn read(request: &'a Recovery) -> Result<Self> {
         let scratch = scratch(request, ".state")?;
-        let mut points = Point::from_snapshots(&scratch.repository.list()?);
-        points.retain(|point| point.series.subject == Subject::Cluster.to_string());
+        let (snapshots, subject) = (scratch.repository.list()?, Subject::Cluster.to_string());
+        let mut points = Point::from_snapshots(&snapshots);
+        points.retain(|point| point.series.subject == subject);
         if points.is_empty() {
             return Err(Error::not_found(format!("{} holds no backup of a cluster", request.access.repository)));
         }
         if request.dry_run {
             points.iter().for_each(|point| base::stdio::note(&point.summary()));
         }
-        let point = Point::choose(&points, request.point.as_deref())?;
+        let (id, now, command) = (request.point.as_deref(), Timestamp(base::env::now_millis()), command_line(request));
+        let point = Request { snapshots: &snapshots, subject: &subject, id, backup: None, now, command: &command }.choose()?;
         let indexes = point.parts.iter().map(|(server, id)| Ok((server.clone(), scratch.open(id)?)));
         let indexes = indexes.collect::<Result<BTreeMap<_, _>>>()?;
         scratch.fetch(&indexes[&point.lead], Some(&[contents::STATE.to_owned()]), &drop)?;
         let state = scratch.state()?;
-        Ok(Self { request, point, indexes, state: RecoveredStore::read(&state)?, keys: state.keys })
+        Ok(Self { request, point, snapshots, indexes, state: RecoveredStore::read(&state)?, keys: state.keys })
     }
 
     /// Performs the restore, and returns the server's configuration with notes for the user. Returns `None` after a dry run.
@@ -131,6 +149,9 @@ impl<'a> Restoration<'a> {
             notes.push(format!("{name} is the only manager: restore the others with --manager {address}, then promote them"));
         }
         parts.retain(|name, _| gathers || *name == server.name);
+        let (state, repository) = (&self.state.state, self.request.access.repository.as_str());
+        let advice = Advice { state, repository, snapshots: &self.snapshots, point: &self.point };
+        notes.extend(advice.for_cluster((!gathers).then_some(&parts)));
         let names = parts.keys().map(Name::as_str).collect::<Vec<_>>().join(", ");
         let plan = format!("restore {names} from {} of {} as server {}", self.point.id, self.point.time, server.name);
         if self.request.dry_run {

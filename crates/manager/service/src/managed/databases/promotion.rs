@@ -18,6 +18,7 @@ use api::{
     view::ChangeSummary,
 };
 use operation::{Context, Procedure, Start};
+use plan::backup::lineage::PromotionResult;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use tokio::{
@@ -203,10 +204,13 @@ impl Procedure for Promoting {
         if !data.is_switched {
             return OperationResult::default();
         }
+        // Backups read the value, to know whether the new primary continues the data of their last restore point.
+        let result =
+            data.compared.as_ref().map(|it| PromotionResult { from: it.from.clone(), lossless: !data.force && !it.is_lost });
         OperationResult {
             summary: vec![format!("the primary of {} is on {}, and it has no replica", data.name, data.to)],
             warnings: data.compared.iter().filter_map(Promotion::warning).map(|line| line.to_string()).collect(),
-            value: None,
+            value: result.and_then(|result| api::json::to_value(result).ok()),
         }
     }
 }

@@ -6,6 +6,7 @@
 mod definitions;
 mod expire;
 mod instance;
+mod lineage;
 pub(crate) mod metrics;
 mod repository;
 mod requests;
@@ -83,7 +84,7 @@ impl Backups {
 
     /// Lists the restore points of the object that a backup saves, oldest first.
     pub async fn points(&self, name: &Name) -> Result<Vec<Point>> {
-        self.find(&self.cluster.state_with_liveness().await, name)?.points(None).await
+        self.find(&self.cluster.state_with_liveness().await, name)?.points().await
     }
 
     /// Rejects a backup if the object to save is missing or the repository cannot be opened. For a new backup, creates the
@@ -245,8 +246,8 @@ impl BackupContext {
 
     /// Lists the restore points of the object that this backup saves, oldest first, including those that other backups or
     /// clusters created.
-    async fn points(&self, server: Option<Name>) -> Result<Vec<Point>> {
-        let saved = Session::open(self, &server.unwrap_or_else(|| self.reader_server())).await?.list().await?;
+    async fn points(&self) -> Result<Vec<Point>> {
+        let saved = Session::open(self, &self.reader_server()).await?.list().await?;
         let (mut points, held) = (Point::from_snapshots(&saved), self.status().held);
         points.retain(|point| point.series.subject == self.spec.subject.to_string());
         points.iter_mut().for_each(|point| point.held = held.iter().any(|hold| hold.point == point.id));

@@ -1,10 +1,10 @@
 //! Runs a backup, which creates a restore point.
 
-use super::{BackupContext, Backups, Completion, definitions, session::Session};
+use super::{BackupContext, Backups, Completion, definitions, lineage, session::Session};
 use api::{
     ClusterState, Error, Name, Result,
     backup::{
-        Point, Subject,
+        Point, ResticSnapshot, Subject,
         contents::{Contents, ManagerState},
         session::{Order, Task},
     },
@@ -37,12 +37,13 @@ pub async fn run(job: &BackupContext, has_written: &mut bool) -> Result<Completi
     let (records, unreadable) = definitions::export(&cluster, subject, job.cluster().keys())?;
     let (state, warnings) = (state.or(records), [unreadable, omitted::warnings(&cluster, subject, &parts)].concat());
     let own = parts.remove(&lead).ok_or_else(|| Error::unreachable(format!("no server of {subject} answers")))?;
-    let mut session = capture(job, &lead, &own).await?;
+    let (mut session, earlier) = capture(job, &lead, &own).await?;
     let (images, mut missing) = export_images(&mut session, images).await;
     // Count each image that could not be exported as a missing part of the restore point.
     let closing = Point::closing_tag(servers.len() + missing.len());
     missing.extend(save_other_servers(job, parts.into_iter().collect(), &tags).await);
     tags.push(closing);
+    tags.extend(lineage::tags(job, &earlier));
     let contents = Contents { images, has_state: state.is_some(), omitted: warnings.clone(), ..own.contents };
     let id: String = session.task(Task::Save { host: lead.to_string(), tags, contents, state }).await?;
     *has_written = true;
@@ -119,14 +120,14 @@ fn is_operation(key: &str) -> bool {
     object.is_some_and(|object| object.kind == ObjectKind::Operation)
 }
 
-async fn capture(job: &BackupContext, server: &Name, part: &Part) -> Result<Session> {
+/// Copies a server's part into a new session. Returns the session, and the snapshots that the repository had before.
+async fn capture(job: &BackupContext, server: &Name, part: &Part) -> Result<(Session, Vec<ResticSnapshot>)> {
     let mut session = Session::open(job, server).await?;
     // Each server has its own default repository, which is no mount point and so can be created when data first arrives there.
     if job.spec.to.starts_with(api::resource::Backup::LOCAL_PREFIX) && job.status().server.as_ref() != Some(server) {
         session.quick_task::<()>(Task::Create).await?;
-    } else {
-        session.list().await?;
     }
+    let earlier = session.list().await?;
     for capture in &part.captures {
         let names: Vec<_> =
             capture.writers.iter().filter(|one| one.files).map(|one| &one.name).chain(&capture.volumes).cloned().collect();
@@ -136,7 +137,7 @@ async fn capture(job: &BackupContext, server: &Name, part: &Part) -> Result<Sess
     if job.spec.subject == Subject::Cluster {
         session.order::<()>(Order::Identity).await?;
     }
-    Ok(session)
+    Ok((session, earlier))
 }
 
 async fn export_images(session: &mut Session, images: BTreeSet<String>) -> (BTreeSet<String>, Vec<Error>) {
@@ -162,7 +163,7 @@ async fn save_other_servers(job: &BackupContext, parts: Vec<(Name, Part)>, tags:
 }
 
 async fn save_server(job: &BackupContext, server: &Name, part: &Part, tags: Vec<String>) -> Result<()> {
-    let mut session = capture(job, server, part).await?;
+    let (mut session, _) = capture(job, server, part).await?;
     session.task::<String>(Task::Save { host: server.to_string(), tags, contents: part.contents.clone(), state: None }).await?;
     session.close().await;
     Ok(())

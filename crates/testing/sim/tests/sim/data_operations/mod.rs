@@ -5,5 +5,6 @@ mod changes;
 mod dumps;
 pub mod fixtures;
 mod promotion;
+mod restore_advice;
 mod restores;
 mod upgrades;

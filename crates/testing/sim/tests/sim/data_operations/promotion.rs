@@ -16,7 +16,7 @@ async fn set_stopped(cluster: &Cluster, stopped: bool) {
     cluster.send(Method::PUT, DB, fixtures::database_spec(Some("s2"), stopped)).await.unwrap();
 }
 
-async fn stop_primary(cluster: &Cluster) {
+pub async fn stop_primary(cluster: &Cluster) {
     set_stopped(cluster, true).await;
     let stopped = cluster.wait_until(async || {
         let RecordView { runs, .. } = cluster.root.get(DB).await?;

@@ -58,6 +58,11 @@ impl FileRestore {
         restore.check(&state).map(|()| restore)
     }
 
+    /// Returns the volume that the file is restored into.
+    pub fn volume(&self) -> &str {
+        &self.volume
+    }
+
     pub fn summary(&self) -> String {
         sanitise_message(format!("{:?} in volume/{} on {}", self.files.to, self.volume, self.server))
     }

@@ -25,7 +25,7 @@ use api::{
 };
 use files::FileRestore;
 use metadata::SavedMetadata;
-use plan::backup::job::VolumeRestore;
+use plan::backup::{advice::Advice, job::VolumeRestore};
 use records::RecordRestore;
 use serde::{Deserialize, Serialize};
 use source::Source;
@@ -38,6 +38,9 @@ pub struct Restore {
     point: Point,
     scope: Scope,
     warnings: Vec<String>,
+    /// Whether the restore decides which cluster's data the backup saves from now on. Later restores then need no `--point`.
+    #[serde(default)]
+    settles: bool,
 }
 
 /// The stored form of a [`VolumeRestore`].
@@ -81,20 +84,10 @@ impl Restore {
             Subject::Config(name) | Subject::Secret(name) => Scope::record(job, &source, name, asked)?,
             _ => Scope::Workload(Box::new(WorkloadRestore::plan(job, &source, target, asked)?)),
         };
-        let mut warnings = Vec::new();
-        if let Scope::Workload(restore) = &scope {
-            warnings.extend(restore.warnings.iter().cloned());
-            // Warn if an older restore point is held because a volume lost its data. The default is the newest point, which may
-            // then have only the empty volume.
-            let holds = job.status().held.into_iter().filter(|hold| asked.point.is_none() && restore.has_volume(&hold.volume));
-            warnings.extend(holds.map(|hold| {
-                format!(
-                    "volume {} lost data before this restore point: to get that back, use --point {}",
-                    hold.volume, hold.point
-                )
-            }));
-        }
-        Ok(Self { point: source.point, scope, warnings: plan::backup::omitted::truncate(warnings) })
+        let warnings = plan::backup::omitted::truncate(scope.warnings(job, &source, asked));
+        let is_in_place = asked.name.as_ref().is_none_or(|name| name.as_str() == subject.name());
+        let is_whole = *subject == job.spec.subject && asked.path.is_none() && !asked.keep_volumes;
+        Ok(Self { point: source.point, scope, warnings, settles: source.has_other_clusters && is_in_place && is_whole })
     }
 
     /// Describes what is restored, to which server, and from which restore point.
@@ -114,6 +107,28 @@ impl Restore {
 }
 
 impl Scope {
+    /// Returns the warnings of a restore. The first name other restore points that have data which this one lacks.
+    fn warnings(&self, job: &BackupContext, source: &Source, asked: &BackupRestore) -> Vec<String> {
+        let (volumes, own) = match self {
+            Self::Workload(restore) => (restore.volumes(), restore.warnings.clone()),
+            Self::Files(restore) => (vec![restore.volume()], Vec::new()),
+            Self::Record(_) => return Vec::new(),
+        };
+        let state = job.cluster_state();
+        let advice = Advice { state: &state, repository: &job.spec.to, snapshots: &source.snapshots, point: &source.point };
+        let mut all = Vec::new();
+        // The commands for newer points replace whole objects, which a user who wants one file must not be told to do.
+        if asked.path.is_none() {
+            let saved = |name: &Name| job.backups.find(&state, name).ok().and_then(|other| other.status().saved);
+            all.extend(advice.for_object(&source.subject, &volumes, &saved));
+        }
+        if asked.point.is_none() {
+            let held = (source.point.series == job.series()).then(|| job.status().held);
+            all.extend(advice.earlier_data(&volumes, held));
+        }
+        [all, own].concat()
+    }
+
     fn record(job: &BackupContext, source: &Source, name: &Name, asked: &BackupRestore) -> Result<Self> {
         let kind = if matches!(source.subject, Subject::Secret(_)) { Kind::Secret } else { Kind::Config };
         let restore = RecordRestore {

@@ -9,6 +9,7 @@ use super::{
 };
 use crate::storage::backups::{
     BackupContext, Backups, Completion, instance,
+    lineage::SETTLED_FIELD,
     session::Session,
     work::{Phase, Restored, Turn, Work},
 };
@@ -20,6 +21,7 @@ use api::{
 use base::sync::IgnorePoison as _;
 use operation::{Context, Procedure};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use std::{collections::BTreeMap, sync::Mutex};
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -77,6 +79,9 @@ impl RestoreRun {
         for session in self.take_held(ctx).map(|held| held.sessions).unwrap_or_default() {
             session.close().await;
         }
+        if restore.settles {
+            ctx.update(|work| work.restored.is_settled = true).await?;
+        }
         let completion = restore.completion(ctx.data()?.restored);
         self.backups.record_outcome(ctx, Phase::Restore, Ok(completion)).await
     }
@@ -124,7 +129,13 @@ impl Procedure for RestoreRun {
     }
 
     fn result(work: &Work) -> OperationResult {
-        work.result()
+        let mut result = work.result();
+        if work.restored.is_settled
+            && let Some(Value::Object(outcome)) = result.value.as_mut().and_then(|outcomes| outcomes.get_mut(0))
+        {
+            outcome.insert(SETTLED_FIELD.to_owned(), Value::Bool(true));
+        }
+        result
     }
 }
 

@@ -4,15 +4,14 @@ use crate::storage::backups::{BackupContext, definitions::Definitions, session::
 use api::{
     Error, Name, Result,
     backup::{
-        BackupRestore, Point, Subject,
+        BackupRestore, Point, ResticSnapshot, Subject,
         contents::{Contents, STATE, Workload},
         session::Task,
     },
-    collections::Order as _,
     resource::{Kind, Spec},
     spec::ContainerSpec,
 };
-use plan::backup::consolidate::ServerContents;
+use plan::backup::{advice, choice::Request, consolidate::ServerContents};
 
 /// A restore point and the object to restore from it.
 pub struct Source {
@@ -22,12 +21,17 @@ pub struct Source {
     pub parts: ServerContents,
     /// The saved configs, secrets and jobs. Empty for a volume or database.
     pub definitions: Definitions,
+    /// All snapshots of the repository.
+    pub snapshots: Vec<ResticSnapshot>,
+    /// Whether another cluster has saved the backup's subject in the repository.
+    pub has_other_clusters: bool,
 }
 
 impl Source {
     pub async fn read(job: &BackupContext, subject: &Subject, asked: &BackupRestore) -> Result<Self> {
-        let point = choose_point(job, asked).await?;
         let mut session = Session::open(job, &asked.server.clone().unwrap_or_else(|| job.reader_server())).await?;
+        let snapshots = session.list().await?;
+        let (point, has_other_clusters) = choose_point(job, asked, &snapshots)?;
         let (mut parts, mut definitions) = (ServerContents::new(), Definitions::default());
         for (server, snapshot) in &point.parts {
             let is_wanted = asked.from.as_ref().is_none_or(|from| from == server);
@@ -43,7 +47,7 @@ impl Source {
             parts.extend(is_wanted.then(|| (server.clone(), contents)));
         }
         session.close().await;
-        Ok(Self { point, subject: subject.clone(), parts, definitions })
+        Ok(Self { point, subject: subject.clone(), parts, definitions, snapshots, has_other_clusters })
     }
 
     /// Returns the error for an object to restore that is not in the restore point.
@@ -74,17 +78,12 @@ impl Source {
     }
 }
 
-/// Chooses the restore point. Unless the request gives an id, the backup's own restore points take precedence over those of other
-/// backups.
-async fn choose_point(job: &BackupContext, asked: &BackupRestore) -> Result<Point> {
-    let (mut points, series) = (job.points(asked.server.clone()).await?, job.series());
-    if asked.point.is_none() && points.iter().any(|point| point.series == series) {
-        points.retain(|point| point.series == series);
-        // Ignore restore points that a wrong clock dated in the future when choosing the newest.
-        let now = cluster::clock::now();
-        points.order_by_key(|point| point.time <= now);
-    }
-    Point::choose(&points, asked.point.as_deref())
+/// Chooses the restore point. Also returns whether another cluster has saved the backup's subject in the repository.
+fn choose_point(job: &BackupContext, asked: &BackupRestore, snapshots: &[ResticSnapshot]) -> Result<(Point, bool)> {
+    let (series, status, command) = (job.series(), job.status(), advice::command(&job.cluster_state(), &job.name, asked));
+    let (id, backup, now) = (asked.point.as_deref(), Some((&series, &status)), cluster::clock::now());
+    let request = Request { snapshots, subject: &series.subject, id, backup, now, command: &command };
+    Ok((request.choose()?, request.has_other_clusters()))
 }
 
 /// Returns the id of a server's restic snapshot in a restore point.

@@ -79,7 +79,7 @@ async fn a_resumed_restore_overwrites_only_the_volume_that_it_was_installing() {
         assert!(restore.check(&state, &done).unwrap_err().message.starts_with("volume/copy exists"));
     }
     restore.check(&state, &installing("s2")).unwrap();
-    assert!(restore.remaining(&installing("s2")).has_volume("data"));
+    assert_eq!(restore.remaining(&installing("s2")).volumes(), ["data"]);
     let done = Restored { installed: [VolumeOnServer::new("copy", &name("s2"))].into(), ..Restored::default() };
-    assert!(!restore.remaining(&done).has_volume("data"));
+    assert!(restore.remaining(&done).volumes().is_empty());
 }

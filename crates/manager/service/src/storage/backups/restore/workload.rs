@@ -141,9 +141,9 @@ impl WorkloadRestore {
         container.or(self.job.as_ref().map(|job| &*job.spec.template))
     }
 
-    /// Whether the saved volume with this name is restored.
-    pub fn has_volume(&self, name: &str) -> bool {
-        self.deliveries.iter().any(|delivery| delivery.volumes.contains_key(name))
+    /// Returns the saved names of the volumes that are restored.
+    pub fn volumes(&self) -> Vec<&str> {
+        self.deliveries.iter().flat_map(|delivery| delivery.volumes.keys()).map(String::as_str).collect()
     }
 
     pub fn summary(&self) -> String {
