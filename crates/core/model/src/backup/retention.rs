@@ -70,16 +70,16 @@ pub struct Hold {
 impl Hold {
     /// Returns the warning that explains this hold to the user.
     pub fn warning(&self, backup: &Name) -> String {
-        let Self { point, volume, server, size, .. } = self;
+        let Self { point, time, volume, server, size, .. } = self;
         let loss = match self.loss {
             Loss::Emptied => "lost all or nearly all of its data",
-            Loss::Replaced => "was replaced by another volume of that name",
+            Loss::Replaced => "was replaced by another volume of that name, as by a restore, a move or a promotion",
             Loss::Gone => "is gone",
         };
-        let end = self.until.map(|time| format!("{time}, or until ")).unwrap_or_default();
+        let end = self.until.map(|until| format!("{until}, or until ")).unwrap_or_default();
         format!(
             "volume {volume} on {server} {loss}; restore point {point} is the last with that data ({size}), \
-             and is kept until {end}you run: roost backup release {backup}"
+             but lacks everything that was written after {time}; it is kept until {end}you run: roost backup release {backup}"
         )
     }
 }
