@@ -115,22 +115,12 @@ impl Point {
         })
     }
 
-    /// Returns the restore point with this id. Without an id, returns the newest, unless it is incomplete or the points come from
-    /// several clusters.
-    pub fn choose(all: &[Self], id: Option<&str>) -> Result<Self> {
-        let newest = all.last().ok_or_else(|| Error::not_found("the repository has no matching restore point"))?;
-        let error = match id {
-            Some(id) => match all.iter().find(|point| point.id == id) {
-                Some(point) => return Ok(point.clone()),
-                None => Error::not_found(format!("no restore point {id:?}")),
-            },
-            None if all.iter().any(|point| point.series.cluster != newest.series.cluster) => {
-                Error::usage("the repository has restore points of several clusters: choose one with --point")
-            }
-            None if !newest.complete => Error::usage("the newest restore point is incomplete: choose one with --point"),
-            None => return Ok(newest.clone()),
-        };
-        Err(Error { details: all.iter().map(Self::summary).collect(), ..error })
+    /// Returns the restore point with this id. The error lists the others.
+    pub fn find(all: &[Self], id: &str) -> Result<Self> {
+        all.iter().find(|point| point.id == id).cloned().ok_or_else(|| Error {
+            details: all.iter().map(Self::summary).collect(),
+            ..Error::not_found(format!("no restore point {id:?}"))
+        })
     }
 
     /// Returns a one-line description of the restore point.

@@ -5,8 +5,8 @@
 
 use super::lineage;
 use api::{
-    Error, Result, Timestamp,
-    backup::{Point, ResticSnapshot, Series, Status},
+    Error, Result, Span, Timestamp,
+    backup::{Loss, Point, ResticSnapshot, Series, Status},
     collections::Order as _,
     project::local_name,
 };
@@ -14,6 +14,18 @@ use std::collections::BTreeSet;
 
 /// The maximum number of candidates that a refusal lists. The newest are listed.
 const CANDIDATES_MAX: usize = 20;
+/// How long after a backup was added its subject may still be an empty successor of one that was saved earlier. Afterwards its own
+/// data is meant, so that scripts are not refused for ever.
+const NEW_BACKUP_AGE: Span = Span::seconds(30 * 86_400);
+
+/// The backup through which a running cluster reads a repository.
+#[derive(Clone, Copy)]
+pub struct Reader<'a> {
+    pub series: &'a Series,
+    pub status: &'a Status,
+    /// When the backup was added. Earlier points of its series are from a deleted backup of the same name.
+    pub created: Timestamp,
+}
 
 /// The inputs of the choice.
 #[derive(Clone, Copy)]
@@ -24,8 +36,8 @@ pub struct Request<'a> {
     pub subject: &'a str,
     /// The restore point that the user has named.
     pub id: Option<&'a str>,
-    /// The series and the status of the backup that the restore uses. A bare machine has none.
-    pub backup: Option<(&'a Series, &'a Status)>,
+    /// The backup that the restore uses. A bare machine has none.
+    pub backup: Option<Reader<'a>>,
     /// The current time. The backup's own points with a later time were dated by a wrong clock, and do not count as the newest.
     pub now: Timestamp,
     /// The user's command without `--point`.
@@ -36,21 +48,27 @@ impl Request<'_> {
     /// Returns the restore point to restore.
     pub fn choose(self) -> Result<Point> {
         let all = self.related_points();
-        let (mut points, others): (Vec<_>, Vec<_>) = all.iter().cloned().partition(|point| point.series.subject == self.subject);
-        if self.id.is_some() {
-            return Point::choose(&points, self.id);
-        }
-        let has_several = !others.is_empty() || points.windows(2).any(|pair| pair[0].series.cluster != pair[1].series.cluster);
-        if points.iter().any(|point| self.is_own(point)) {
+        let mut points: Vec<_> = all.iter().filter(|point| point.series.subject == self.subject).cloned().collect();
+        if self.id.is_none() && points.iter().any(|point| self.is_own(point)) {
             points.retain(|point| self.is_own(point));
             points.order_by_key(|point| point.time <= self.now);
         }
-        let Some(newest) = points.last() else { return Point::choose(&[], None) };
-        let is_settled = self.is_own(newest) && lineage::tags_of(newest, self.snapshots).contains(&lineage::settled_tag());
-        let saved = self.backup.and_then(|(_, status)| status.saved);
+        let newest = points.last().ok_or_else(|| Error::not_found("the repository has no matching restore point"))?;
+        if let Some(id) = self.id {
+            return Point::find(&points, id);
+        }
+        let is_new = self.backup.is_some_and(|backup| self.now < backup.created.after(NEW_BACKUP_AGE));
+        let may_be_empty = is_new && self.is_unsettled(newest);
+        let has_several = points.iter().any(|point| point.series.cluster != newest.series.cluster)
+            || may_be_empty && all.iter().any(|point| self.is_foreign(point));
+        let last_of_deleted = all.iter().rfind(|point| self.is_of_deleted_backup(point));
+        let saved = self.backup.and_then(|backup| backup.status.saved);
         let missing = saved.filter(|time| *time > newest.time && points.iter().all(|point| point.time != *time));
         let doubt = match missing {
-            _ if has_several && !is_settled => "the repository has restore points of several clusters".to_owned(),
+            _ if has_several => "the repository has restore points of several clusters".to_owned(),
+            _ if may_be_empty && last_of_deleted.is_some_and(|point| self.is_held(point)) => {
+                "this backup was deleted and added again, and its earlier restore points have other data".to_owned()
+            }
             Some(time) => format!("the newest restore point, of {time}, is not in the repository that this server sees"),
             None if !newest.complete => "the newest restore point is incomplete".to_owned(),
             None => return Ok(newest.clone()),
@@ -58,17 +76,42 @@ impl Request<'_> {
         Err(Error { details: self.candidates(&all), ..Error::usage(format!("{doubt}: choose one with --point")) })
     }
 
-    /// Whether the repository has restore points of the subject from another cluster than the backup's.
-    pub fn has_other_clusters(self) -> bool {
-        self.related_points().iter().any(|point| self.is_foreign(point))
+    /// Returns a warning if the backup's own point was `chosen` by default, and the user has never chosen between it and the data
+    /// of another cluster.
+    pub fn warning(self, chosen: &Point) -> Option<String> {
+        if self.id.is_some() || !self.is_unsettled(chosen) {
+            return None;
+        }
+        let is_other = |point: &Point| point.complete && point.series.subject == self.subject && self.is_foreign(point);
+        let Point { id, time, size, .. } = self.related_points().into_iter().rfind(is_other)?;
+        Some(format!(
+            "another cluster saved {} too, at {time} ({size}); that restore point lacks everything that was written in this \
+             cluster: only if you want the other cluster's data, use --point {id}",
+            local_subject(self.subject)
+        ))
     }
 
     fn is_own(self, point: &Point) -> bool {
-        self.backup.is_some_and(|(series, _)| point.series == *series)
+        self.backup.is_some_and(|backup| point.series == *backup.series)
     }
 
     fn is_foreign(self, point: &Point) -> bool {
-        self.backup.is_some_and(|(series, _)| point.series.cluster != series.cluster)
+        self.backup.is_some_and(|backup| point.series.cluster != backup.series.cluster)
+    }
+
+    fn is_of_deleted_backup(self, point: &Point) -> bool {
+        self.is_own(point) && self.backup.is_some_and(|backup| point.time < backup.created)
+    }
+
+    /// Whether a volume of this point has since been emptied or replaced, and the user has not released the point.
+    fn is_held(self, point: &Point) -> bool {
+        self.backup.is_some_and(|backup| backup.status.held.iter().any(|hold| hold.point == point.id && hold.loss != Loss::Gone))
+    }
+
+    /// Whether this is the backup's own point, from before any restore in place.
+    fn is_unsettled(self, point: &Point) -> bool {
+        let tags = lineage::tags_of(point, self.snapshots);
+        self.is_own(point) && self.backup.is_some_and(|backup| !tags.contains(&lineage::settled_tag(backup.created)))
     }
 
     /// Returns the restore points that the user may mean, oldest first. A project has another prefix in each cluster, so the
@@ -81,15 +124,19 @@ impl Request<'_> {
         all
     }
 
-    /// Describes the newest complete point of each backup, and any incomplete one that is its very newest.
+    /// Describes the newest complete point of each backup, any incomplete one that is its very newest, and the held points of a
+    /// deleted backup of the same name.
     fn candidates(self, points: &[Point]) -> Vec<String> {
-        let mut seen = BTreeSet::new();
+        let mut seen: BTreeSet<(&Series, bool)> = BTreeSet::new();
         let mut lines = Vec::new();
         for point in points.iter().rev() {
-            if seen.contains(&(&point.series, true)) || !seen.insert((&point.series, point.complete)) {
+            let is_former = self.is_of_deleted_backup(point) && self.is_held(point);
+            let is_newest = !seen.contains(&(&point.series, true)) && seen.insert((&point.series, point.complete));
+            if !is_former && !is_newest {
                 continue;
             }
             let whose = match self.backup {
+                Some(_) if is_former => " (before the backup was added again)",
                 Some(_) if self.is_foreign(point) => " (another cluster)",
                 Some(_) => " (this cluster)",
                 None => "",

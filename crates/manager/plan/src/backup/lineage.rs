@@ -45,14 +45,25 @@ pub(super) fn continuation_tag(server: &str, old: &VolumeStats) -> String {
     ResticSnapshot::tag("continues", format!("{}:{server}:{}", old.name, old.born.unwrap_or_default()))
 }
 
-/// Returns the tag of a restore point that was saved after a user had chosen between the data of several clusters.
-pub(super) fn settled_tag() -> String {
-    ResticSnapshot::tag("settled", 1)
+/// Returns the tag of a restore point that was saved after the user had restored the backup's subject in place. It names the
+/// backup's creation time, so that it does not count for a later backup of the same name.
+pub(super) fn settled_tag(created: Timestamp) -> String {
+    ResticSnapshot::tag("settled", created.0)
 }
 
-/// Returns the tags for a new restore point of `series`. `is_settled` says that the backup's whole subject has been restored in
-/// place from a repository with another cluster's restore points.
-pub fn tags(snapshots: &[ResticSnapshot], series: &Series, databases: &[Promotions], is_settled: bool) -> Vec<String> {
+/// The backup that saves a new restore point.
+#[derive(Clone, Copy)]
+pub struct Writer<'a> {
+    pub series: &'a Series,
+    /// When the backup was added.
+    pub created: Timestamp,
+    /// Whether the backup's whole subject has been restored in place from this repository.
+    pub is_settled: bool,
+}
+
+/// Returns the tags for a new restore point.
+pub fn tags(snapshots: &[ResticSnapshot], writer: Writer<'_>, databases: &[Promotions]) -> Vec<String> {
+    let Writer { series, created, is_settled } = writer;
     let own: Vec<_> = snapshots.iter().filter(|saved| saved.run().is_some_and(|(_, of)| of == *series)).cloned().collect();
     let earlier: BTreeSet<&String> = own.iter().flat_map(|saved| &saved.tags).collect();
     let (mut all, mut seen) = (BTreeSet::new(), BTreeSet::new());
@@ -65,8 +76,8 @@ pub fn tags(snapshots: &[ResticSnapshot], series: &Series, databases: &[Promotio
             }
         }
     }
-    if is_settled || earlier.contains(&settled_tag()) {
-        all.insert(settled_tag());
+    if is_settled || earlier.contains(&settled_tag(created)) {
+        all.insert(settled_tag(created));
     }
     all.into_iter().collect()
 }

@@ -2,9 +2,9 @@
 
 use super::{
     advice::{self, Advice},
-    choice::Request,
+    choice::{Reader, Request},
     consolidate::ServerContents,
-    lineage::{self, PromotionResult, Promotions},
+    lineage::{self, PromotionResult, Promotions, Writer},
     retention::Retention,
 };
 use api::{
@@ -16,6 +16,8 @@ use std::sync::Arc;
 
 const DB: &str = "db/shop";
 const VOLUME: &str = "shop.db";
+/// When the backup was added.
+const CREATED: Timestamp = Timestamp(15);
 
 fn name(text: &str) -> Name {
     Name::parse("test", text).unwrap()
@@ -35,14 +37,18 @@ fn saved(series: &Series, time: u64, server: &str, size: u64) -> ResticSnapshot 
 /// Adds a restore point with the tags that a run gives it.
 fn run(all: &mut Vec<ResticSnapshot>, mut new: ResticSnapshot, databases: &[Promotions], is_settled: bool) {
     let (_, own) = new.run().unwrap();
-    new.tags.extend(lineage::tags(all, &own, databases, is_settled));
+    new.tags.extend(lineage::tags(all, Writer { series: &own, created: CREATED, is_settled }, databases));
     all.push(new);
+}
+
+fn request<'a>(snapshots: &'a [ResticSnapshot], series: &'a Series, status: &'a Status) -> Request<'a> {
+    let backup = Some(Reader { series, status, created: CREATED });
+    Request { snapshots, subject: DB, id: None, backup, now: Timestamp(100), command: "restore" }
 }
 
 fn choose(snapshots: &[ResticSnapshot], id: Option<&str>, last_saved: Option<u64>) -> Result<u64> {
     let (own, status) = (series(2, DB), Status { saved: last_saved.map(Timestamp), ..Status::default() });
-    let request = Request { snapshots, subject: DB, id, backup: Some((&own, &status)), now: Timestamp(100), command: "restore" };
-    request.choose().map(|point| point.time.0)
+    Request { id, ..request(snapshots, &own, &status) }.choose().map(|point| point.time.0)
 }
 
 fn state_with(backups: &[(&str, &str)]) -> ClusterState {
@@ -69,6 +75,34 @@ fn a_new_clusters_first_point_does_not_hide_those_of_the_old_cluster() {
     run(&mut all, saved(&series(2, DB), 21, "s1", 975), &[], true);
     run(&mut all, saved(&series(2, DB), 22, "s1", 980), &[], false);
     assert_eq!(choose(&all, None, Some(22)).unwrap(), 22);
+}
+
+#[test]
+fn a_backup_that_is_no_longer_new_takes_its_own_point_and_names_the_other_clusters() {
+    let (own, status) = (series(2, DB), Status::default());
+    let all = [saved(&series(1, DB), 10, "s1", 975), saved(&own, 20, "s1", 1)];
+    let later = Request { now: Timestamp(31 * 86_400_000), ..request(&all, &own, &status) };
+    let point = later.choose().unwrap();
+    assert_eq!(point.time, Timestamp(20));
+    assert!(later.warning(&point).unwrap().ends_with("use --point 00000010"));
+    assert_eq!(Request { id: Some("00000020"), ..later }.warning(&point), None);
+}
+
+#[test]
+fn a_second_deployments_first_point_does_not_hide_those_of_the_first() {
+    let (own, spec) = (series(2, DB), Backup::new(Subject::Cluster, "/b".into()));
+    let mut all = vec![saved(&own, 10, "s1", 975)];
+    all[0].tags.push(lineage::settled_tag(Timestamp(1)));
+    run(&mut all, saved(&own, 20, "s1", 0), &[], false);
+    let held = Retention { series: &own, spec: &spec, status: &Status::default(), now: Timestamp(100) }.apply(&all).held;
+    let status = Status { held, ..Status::default() };
+    let details = request(&all, &own, &status).choose().unwrap_err().details;
+    assert_eq!(details.len(), 2);
+    assert!(details[1].ends_with("(before the backup was added again): restore --point 00000010"), "{details:?}");
+    assert_eq!(choose(&all, None, None).unwrap(), 20, "the hold was released");
+
+    run(&mut all, saved(&own, 21, "s1", 975), &[], true);
+    assert_eq!(request(&all, &own, &status).choose().unwrap().time, Timestamp(21));
 }
 
 #[test]

@@ -89,7 +89,9 @@ impl Autopilot {
         let backup = backup.ok_or_else(|| Error::not_found(format!("{subject} has no backup from which to fill the preview")))?;
         let server = Name::parse("server", database.spec["server"].as_str().unwrap_or_default())?;
         let copy = Some(Name::parse("db", &format!("{name}-db"))?);
-        let asked = BackupRestore { name: copy, server: Some(server.clone()), replace: true, ..BackupRestore::default() };
+        // A push cannot choose between restore points, and a preview wants the data that the application has now.
+        let point = self.backups.last_saved(&backup.name).await?;
+        let asked = BackupRestore { point, name: copy, server: Some(server.clone()), replace: true, ..BackupRestore::default() };
         (commit.show)(&format!("filling the database from backup {}", backup.name));
         let started = self.backups.restore(&Actor::system(COMPONENT), &backup.name, &asked, false).await?;
         if let Some(id) = started.operation {

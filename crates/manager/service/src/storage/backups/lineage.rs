@@ -2,29 +2,30 @@
 
 use super::BackupContext;
 use api::{
-    backup::ResticSnapshot,
+    backup::{Outcome, ResticSnapshot},
     operation::{OperationKind, OperationState, OperationView},
     primitives::name::database_volume,
     resource::Kind,
 };
 use cluster::CachedState;
-use plan::backup::lineage::{self, PromotionResult, Promotions};
+use plan::backup::lineage::{self, PromotionResult, Promotions, Writer};
 use serde::Deserialize as _;
 use serde_json::Value;
 
-/// The field that a restore adds to its outcome in the operation's result if it has put one of several clusters' data in place.
+/// The field that a restore adds to its outcome in the operation's result if it has put the backup's whole subject in place.
 pub const SETTLED_FIELD: &str = "settled";
 
 /// Returns the tags for the restore point that a run adds to these snapshots.
 pub fn tags(job: &BackupContext, snapshots: &[ResticSnapshot]) -> Vec<String> {
     let cached = job.cluster().cached();
-    // An earlier restore may have used another repository. The status is reset when the repository changes.
-    let is_settled = job.status_in(&cached).restore.is_some()
-        && succeeded(&cached, OperationKind::Restore, job.name.as_str())
-            .into_iter()
-            .filter_map(value_of)
-            .any(|outcomes| outcomes[0][SETTLED_FIELD] == Value::Bool(true));
-    lineage::tags(snapshots, &job.series(), &promotions(&cached), is_settled)
+    // Only the restore in the status counts, because an earlier one may have used another repository.
+    let last = job.status_in(&cached).restore.map(|outcome| outcome.at);
+    let is_settled = succeeded(&cached, OperationKind::Restore, job.name.as_str())
+        .into_iter()
+        .filter_map(|view| value_of(view)?.get(0))
+        .filter(|outcome| outcome.get(SETTLED_FIELD).is_some())
+        .any(|outcome| Outcome::deserialize(outcome).is_ok_and(|outcome| Some(outcome.at) == last));
+    lineage::tags(snapshots, Writer { series: &job.series(), created: job.created, is_settled }, &promotions(&cached))
 }
 
 fn promotions(cached: &CachedState) -> Vec<Promotions> {

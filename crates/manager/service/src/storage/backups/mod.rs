@@ -24,7 +24,7 @@ mod worker_tests;
 use crate::infrastructure::agents::Agents;
 use admit::Actor;
 use api::{
-    ClusterState, Error, Name, Result,
+    ClusterState, Error, Name, Result, Timestamp,
     backup::{
         BackupView, KEY_PREFIX, Point, Series, Status, Subject,
         session::{Access, Task},
@@ -87,6 +87,14 @@ impl Backups {
         self.find(&self.cluster.state_with_liveness().await, name)?.points().await
     }
 
+    /// Returns the id of the last complete restore point that this backup has saved, if the repository has it.
+    pub async fn last_saved(&self, name: &Name) -> Result<Option<String>> {
+        let job = self.find(&self.cluster.state_with_liveness().await, name)?;
+        let points = job.points().await?;
+        let (saved, series) = (job.status().saved, job.series());
+        Ok(points.into_iter().find(|point| point.series == series && Some(point.time) == saved).map(|point| point.id))
+    }
+
     /// Rejects a backup if the object to save is missing or the repository cannot be opened. For a new backup, creates the
     /// repository. Accepts a record of any other kind.
     pub async fn check_and_init(&self, state: &ClusterState, record: &Record, dry_run: bool) -> Result<()> {
@@ -110,7 +118,8 @@ impl Backups {
     fn context_of(&self, record: &Record) -> Option<BackupContext> {
         let Spec::Backup(spec) = &record.spec else { return None };
         let identity = super::inventory::backup_identity(record, spec);
-        Some(BackupContext { backups: self.clone(), name: record.name.clone(), spec: spec.clone(), identity, operation: None })
+        let (name, created) = (record.name.clone(), record.created);
+        Some(BackupContext { backups: self.clone(), name, created, spec: spec.clone(), identity, operation: None })
     }
 
     /// Finds the backup with this name.
@@ -135,6 +144,8 @@ impl Backups {
 pub(crate) struct BackupContext {
     backups: Backups,
     name: Name,
+    /// When the backup was added.
+    created: Timestamp,
     spec: Backup,
     /// Identifies the backup that a stored status belongs to. See [`Status::of`].
     identity: String,

@@ -48,7 +48,7 @@ pub async fn run(job: &BackupContext, has_written: &mut bool) -> Result<Completi
     let id: String = session.task(Task::Save { host: lead.to_string(), tags, contents, state }).await?;
     *has_written = true;
     let listed = session.list().await?;
-    let point = Point::choose(&Point::from_snapshots(&listed), Some(&id))?;
+    let point = Point::find(&Point::from_snapshots(&listed), &id)?;
     job.backups.last_listing.set(job, listed);
     session.close().await;
     if !point.complete || !missing.is_empty() {

@@ -92,7 +92,7 @@ pub struct Restored {
     pub created: Option<Timestamp>,
     /// Whether the container with its files, the job, or the requested files are in place.
     pub is_complete: bool,
-    /// Whether the backup's whole subject is in place, from a repository with another cluster's restore points.
+    /// Whether the backup's whole subject has been restored in place.
     pub is_settled: bool,
     pub warnings: Vec<String>,
 }

@@ -93,6 +93,24 @@ fn another_clusters_point_is_offered_until_the_user_has_chosen_and_never_expires
 }
 
 #[test]
+fn a_deleted_backups_point_is_offered_until_it_is_released() {
+    sim::test(1, async |cluster| {
+        back_up_volume(cluster).await;
+        let file = cluster.server(1).layout.volumes().join("pages/index");
+        std::fs::write(&file, "precious").unwrap();
+        run(cluster).await;
+        let old = points(cluster, BACKUP).await.pop().unwrap().id;
+        cluster.send(Method::DELETE, BACKUP, Value::Null).await.unwrap();
+        std::fs::remove_file(&file).unwrap();
+        add_backup(cluster, json!({ "kind": "volume", "name": "pages" })).await;
+        let details = dry_run(cluster).await.unwrap_err().details.join("\n");
+        assert!(details.contains(&format!("again): roost backup restore daily --as copy --point {old}")), "{details}");
+        cluster.send(Method::POST, &format!("{BACKUP}/release"), Value::Null).await.unwrap();
+        dry_run(cluster).await.unwrap();
+    });
+}
+
+#[test]
 fn a_restore_names_a_newer_backup_in_another_repository() {
     sim::test(1, async |cluster| {
         back_up_volume(cluster).await;

@@ -38,7 +38,8 @@ pub struct Restore {
     point: Point,
     scope: Scope,
     warnings: Vec<String>,
-    /// Whether the restore decides which cluster's data the backup saves from now on. Later restores then need no `--point`.
+    /// Whether the restore puts the backup's whole subject in place, which decides whose data it saves from now on.
+    /// Later restores then need no `--point`.
     #[serde(default)]
     settles: bool,
 }
@@ -87,7 +88,7 @@ impl Restore {
         let warnings = plan::backup::omitted::truncate(scope.warnings(job, &source, asked));
         let is_in_place = asked.name.as_ref().is_none_or(|name| name.as_str() == subject.name());
         let is_whole = *subject == job.spec.subject && asked.path.is_none() && !asked.keep_volumes;
-        Ok(Self { point: source.point, scope, warnings, settles: source.has_other_clusters && is_in_place && is_whole })
+        Ok(Self { point: source.point, scope, warnings, settles: is_in_place && is_whole })
     }
 
     /// Describes what is restored, to which server, and from which restore point.
@@ -116,7 +117,7 @@ impl Scope {
         };
         let state = job.cluster_state();
         let advice = Advice { state: &state, repository: &job.spec.to, snapshots: &source.snapshots, point: &source.point };
-        let mut all = Vec::new();
+        let mut all = Vec::from_iter(source.warning.clone());
         // The commands for newer points replace whole objects, which a user who wants one file must not be told to do.
         if asked.path.is_none() {
             let saved = |name: &Name| job.backups.find(&state, name).ok().and_then(|other| other.status().saved);

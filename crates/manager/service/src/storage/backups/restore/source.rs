@@ -11,7 +11,11 @@ use api::{
     resource::{Kind, Spec},
     spec::ContainerSpec,
 };
-use plan::backup::{advice, choice::Request, consolidate::ServerContents};
+use plan::backup::{
+    advice,
+    choice::{Reader, Request},
+    consolidate::ServerContents,
+};
 
 /// A restore point and the object to restore from it.
 pub struct Source {
@@ -23,15 +27,15 @@ pub struct Source {
     pub definitions: Definitions,
     /// All snapshots of the repository.
     pub snapshots: Vec<ResticSnapshot>,
-    /// Whether another cluster has saved the backup's subject in the repository.
-    pub has_other_clusters: bool,
+    /// A warning that another cluster has saved the backup's subject too.
+    pub warning: Option<String>,
 }
 
 impl Source {
     pub async fn read(job: &BackupContext, subject: &Subject, asked: &BackupRestore) -> Result<Self> {
         let mut session = Session::open(job, &asked.server.clone().unwrap_or_else(|| job.reader_server())).await?;
         let snapshots = session.list().await?;
-        let (point, has_other_clusters) = choose_point(job, asked, &snapshots)?;
+        let (point, warning) = choose_point(job, asked, &snapshots)?;
         let (mut parts, mut definitions) = (ServerContents::new(), Definitions::default());
         for (server, snapshot) in &point.parts {
             let is_wanted = asked.from.as_ref().is_none_or(|from| from == server);
@@ -47,7 +51,7 @@ impl Source {
             parts.extend(is_wanted.then(|| (server.clone(), contents)));
         }
         session.close().await;
-        Ok(Self { point, subject: subject.clone(), parts, definitions, snapshots, has_other_clusters })
+        Ok(Self { point, subject: subject.clone(), parts, definitions, snapshots, warning })
     }
 
     /// Returns the error for an object to restore that is not in the restore point.
@@ -78,12 +82,15 @@ impl Source {
     }
 }
 
-/// Chooses the restore point. Also returns whether another cluster has saved the backup's subject in the repository.
-fn choose_point(job: &BackupContext, asked: &BackupRestore, snapshots: &[ResticSnapshot]) -> Result<(Point, bool)> {
+/// Chooses the restore point. Also returns the warning about that choice, if there is one.
+fn choose_point(job: &BackupContext, asked: &BackupRestore, snapshots: &[ResticSnapshot]) -> Result<(Point, Option<String>)> {
     let (series, status, command) = (job.series(), job.status(), advice::command(&job.cluster_state(), &job.name, asked));
-    let (id, backup, now) = (asked.point.as_deref(), Some((&series, &status)), cluster::clock::now());
+    let backup = Some(Reader { series: &series, status: &status, created: job.created });
+    let (id, now) = (asked.point.as_deref(), cluster::clock::now());
     let request = Request { snapshots, subject: &series.subject, id, backup, now, command: &command };
-    Ok((request.choose()?, request.has_other_clusters()))
+    let point = request.choose()?;
+    let warning = request.warning(&point);
+    Ok((point, warning))
 }
 
 /// Returns the id of a server's restic snapshot in a restore point.
