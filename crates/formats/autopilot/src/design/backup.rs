@@ -87,8 +87,10 @@ pub fn add(draft: &mut Draft, facts: &Facts) -> Result<Vec<Name>> {
             None => ([(MARK.to_owned(), "yes".to_owned())].into(), Backup::new(subject.clone(), String::new())),
         };
         let is_new = spec.to.is_empty();
+        // Each backup keeps its own repository, which `backup set` may have changed, unless a flag names one.
+        let to = if is_new || facts.choices.backup_to.is_some() { to.clone() } else { spec.to.clone() };
         if spec.to != to || spec.subject != *subject {
-            (spec.subject, spec.to, spec.credentials, spec.known_hosts) = (subject.clone(), to.clone(), None, None);
+            (spec.subject, spec.to, spec.credentials, spec.known_hosts) = (subject.clone(), to, None, None);
             fresh.extend((!spec.paused).then(|| name.clone()));
         }
         keys.apply(&mut spec);
