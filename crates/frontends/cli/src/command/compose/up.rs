@@ -25,8 +25,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Create or update the services of a project, and wait until they are healthy
 ///
-/// If an upgrade fails, the whole project returns to its previous revision, and the exit code is 7. Without -d, the command
-/// follows the logs until the services have exited, and Ctrl-C stops them.
+/// If an upgrade fails, the project returns to its previous revision, except for healthy services with data, and the exit code is
+/// 7. Without -d, the command follows the logs until the services have exited, and Ctrl-C stops them.
 ///
 /// Example: roost compose up -d --build
 #[derive(Args)]

@@ -9,7 +9,6 @@ use crate::{
 };
 use api::{
     Error, Name, Result,
-    cluster::app::AppRecord,
     resource::{Db, Kind, db::Account},
     view::ChangeSummary,
 };
@@ -109,8 +108,7 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
         Command::Revoke { who, database } => who.edit(client, |spec| who.revoke(spec, database.as_deref())).await,
         Command::Password { who, password } => {
             let request = serde_json::json!({"user": who.user, "password": password.read(&who.user).await?});
-            let code = who.post(client, "set-password", &request).await?;
-            who.warn_about_apps(client).await.map(|()| code)
+            who.post(client, "set-password", &request).await
         }
         Command::Allow(args) => super::clients::allow(client, &args).await,
     }
@@ -128,23 +126,10 @@ impl UserArgs {
         let code = if self.change.dry_run {
             print_dry_run(&changed)?
         } else {
+            message::warnings(&changed);
             change::wait_until_applied(client, &self.name, &changed, Subject::Access).await.map(|_| 0)?
         };
         print_password_hint(client, &self.name).await.map(|()| code)
-    }
-
-    /// Warns that apps which use this instance keep the old password. The password is in their environment variables, which are
-    /// fixed for the life of a container.
-    async fn warn_about_apps(&self, client: &Client) -> Result<()> {
-        let apps: Vec<AppRecord> = client.get(api::path::APPS).await?;
-        for AppRecord { name, app, .. } in apps.iter().filter(|app| app.parts.iter().any(|part| part.container == self.name)) {
-            message::note(&format!(
-                "warning: app {name} keeps the old password. If it connects as {}, remove its container and get it again with the \
-                 new password as a setting; see: roost apps show {app}",
-                self.user
-            ));
-        }
-        Ok(())
     }
 
     fn account<'a>(&self, spec: &'a mut Db) -> Result<&'a mut Account> {

@@ -16,8 +16,8 @@ use clap::{Args, Subcommand, ValueEnum};
 /// The files may also be Kubernetes manifests, in YAML or JSON. A namespace that they name selects the project.
 ///
 /// Objects that have left the files are removed, except those that hold data. The command waits until everything is healthy. If
-/// something fails, the whole stack returns to its previous revision, and the exit code is 7. Ctrl-C and --timeout end only the
-/// wait.
+/// something fails, the stack returns to its previous revision, except for healthy services with data, and the exit code is 7.
+/// Ctrl-C and --timeout end only the wait.
 ///
 /// Example: roost apply -f shop/
 ///

@@ -97,6 +97,8 @@ pub(crate) struct Change<'a> {
     pub assumed_images: Vec<String>,
     /// The image of the web server that is created for the sites, outside the stack.
     pub webserver_image: Option<String>,
+    /// The databases, backups and volumes with copies as the files declare them, if that differs from what is stored.
+    pub(super) declarations: Option<Vec<StackObject>>,
     pub warnings: Vec<String>,
 }
 
@@ -112,6 +114,7 @@ impl<'a> Change<'a> {
             items: Vec::new(),
             assumed_images: Vec::new(),
             webserver_image: None,
+            declarations: None,
             warnings: Vec::new(),
         }
     }
@@ -128,6 +131,9 @@ pub(crate) struct Effects {
     pub started: Vec<ObjectRef>,
     /// The objects that existed without an owner.
     pub adopted: Vec<ObjectRef>,
+    /// The workloads that a rollback has left on their new versions.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stayed: Vec<ObjectRef>,
     /// The web server that was created for the sites.
     #[serde(skip)]
     pub webserver: Option<ObjectRef>,

@@ -23,6 +23,8 @@ pub(crate) enum Content {
     FirstDeployment,
     /// The objects as they were before the change in progress, including changes that were made by hand.
     BeforeChange,
+    /// The databases, backups and volumes with copies as the files last declared them.
+    Declarations,
 }
 
 impl Content {
@@ -36,6 +38,7 @@ impl Content {
             Self::Source(number) => format!("{}{stack}/{number}-source", store_key::STACK_REVISIONS),
             Self::FirstDeployment => format!("{}{stack}/first", store_key::STACK_REVISIONS),
             Self::BeforeChange => format!("{}{stack}/before", store_key::STACK_REVISIONS),
+            Self::Declarations => format!("{}{stack}/declared", store_key::STACK_REVISIONS),
         }
     }
 }
@@ -98,7 +101,7 @@ fn trim(stack: &mut Stack, current: u32) -> Vec<u32> {
     dropped
 }
 
-/// Stages the deletion of a stack's record and content.
+/// Stages the deletion of a stack's record and content, except for its declarations.
 pub(super) fn stage_delete(txn: &mut Transaction, name: &Name) -> Result<()> {
     let stack = find(&txn.cached(), name)?;
     let revisions = stack.history.iter().flat_map(|one| Content::of_revision(one.number));

@@ -48,6 +48,12 @@ pub(super) enum ItemSpec {
     SecretReference(Name),
 }
 
+impl ItemSpec {
+    pub fn resource(&self) -> Option<&Spec> {
+        if let Self::Resource(_, spec) = self { Some(spec) } else { None }
+    }
+}
+
 /// Parses the objects of a stack, and returns them in the order in which to stage them.
 pub(super) fn parse_all(objects: &[StackObject]) -> Result<Vec<Item>> {
     if objects.len() > MAX_OBJECTS {

@@ -2,6 +2,7 @@
 //!
 //! Apps and `POST /v1/apply` store their objects with the same code, as a `Change` with another `Owner`.
 
+mod basis;
 mod batch;
 mod builds;
 mod change;
@@ -18,10 +19,12 @@ mod history;
 mod item;
 mod names;
 mod origin;
+mod passwords;
 mod power;
 mod prepare;
 mod procedure;
 mod progress;
+mod protection;
 mod removal;
 mod requests;
 mod requirements;
@@ -29,6 +32,7 @@ mod resource;
 mod sites;
 mod source;
 mod staging;
+mod staying;
 mod teardown;
 mod undo;
 mod unknown_fields;
@@ -39,6 +43,7 @@ pub(crate) use generated::random_alphanumeric;
 pub(crate) use health::Awaited;
 pub(crate) use history::Content;
 pub(crate) use item::Item;
+pub(crate) use power::stage_restarts;
 pub(crate) use removal::Leftovers;
 
 use crate::{

@@ -76,7 +76,7 @@ pub(super) fn stage_start_of_ended(txn: &mut Transaction, before: &ClusterState,
 }
 
 /// Restarts those of the jobs that still exist, and returns the ones that this changes.
-pub(super) fn stage_restarts(txn: &mut Transaction, jobs: Vec<Name>) -> Result<Vec<Name>> {
+pub(crate) fn stage_restarts(txn: &mut Transaction, jobs: Vec<Name>) -> Result<Vec<Name>> {
     let mut restarted = Vec::new();
     for job in jobs {
         if txn.state().jobs.contains_key(&job) && stage(txn, &job, PowerAction::Restart, None)? {

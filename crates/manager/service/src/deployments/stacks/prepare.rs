@@ -72,8 +72,8 @@ impl Stacks {
         if change.webserver_image.is_some() {
             self.agents.refresh_ports(&[HTTP, HTTPS], None).await;
         }
-        change.listed.extend(items.iter().map(|item| item.object.clone()));
-        for item in adapted(&self.cluster.state(), change, items) {
+        let items = Box::pin(self.adapted(change, items)).await?;
+        for item in items {
             // Servers check some kinds against the objects before them. A dry run of those objects provides that state.
             let mut staged = None;
             if involves_servers(item.object.kind) {
@@ -127,6 +127,19 @@ impl Stacks {
         Box::pin(self.place_volumes(actor, change, dry_run)).await
     }
 
+    /// Lists the items in the change, and returns those to stage. They keep the protection of their data, those of an undo are
+    /// adapted to the present cluster, and a database with new clients comes twice.
+    async fn adapted(&self, change: &mut Change<'_>, mut items: Vec<Item>) -> Result<Vec<Item>> {
+        change.listed.extend(items.iter().map(|item| item.object.clone()));
+        self.protect(change, &mut items).await?;
+        let state = self.cluster.state();
+        for item in items.iter_mut().filter(|_| change.purpose == Purpose::Undo) {
+            change.warnings.extend(undo::keep_servers(&state, item));
+            change.warnings.extend(undo::keep_pause(&state, item));
+        }
+        Ok(with_database_passes(&state, items))
+    }
+
     /// Brings the soft state that admission reads up to date, and waits for the names of new workloads to become free.
     async fn refresh(&self, items: &[Item], purpose: Purpose) {
         self.cluster.wait_for_liveness().await;
@@ -177,15 +190,6 @@ impl Stacks {
         let prepared = Box::pin(self.resources.prepare(actor, request, staged.as_ref())).await?;
         Ok(Ready::Resource(Box::new(prepared)))
     }
-}
-
-/// Returns the items to stage: those of an undo are adapted to the present cluster, and a database with new clients comes twice.
-fn adapted(state: &ClusterState, change: &mut Change<'_>, mut items: Vec<Item>) -> Vec<Item> {
-    for item in items.iter_mut().filter(|_| change.purpose == Purpose::Undo) {
-        change.warnings.extend(undo::keep_servers(state, item));
-        change.warnings.extend(undo::keep_pause(state, item));
-    }
-    with_database_passes(state, items)
 }
 
 fn put_request(id: &ResourceId, spec: &Spec, options: PutOptions) -> Result<PutRequest> {

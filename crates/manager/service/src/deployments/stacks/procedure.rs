@@ -12,6 +12,7 @@ use super::{
     item, power,
     progress::{Data, Progress, Revisions},
     removal::{Leftovers, Teardown},
+    staying,
 };
 use crate::{images::follow_fetch, kubernetes::manifests::declared};
 use api::{
@@ -93,10 +94,7 @@ impl Procedure for Stacks {
         let unhealthy = self.wait_until_ready(effects.awaited, show).await.err();
         let mut problems = Vec::from_iter(self.wait_for_sites(name).await.err().map(|error| error.message));
         problems.extend(self.clean_up(ctx.actor(), &stack_ref(name), &effects.leftovers).await);
-        let mut lines = vec![match previous {
-            0 => format!("rolled back: stack {name} is empty again, except for any data"),
-            _ => format!("rolled back: stack {name} is at revision {previous} again"),
-        }];
+        let mut lines = staying::describe(name, previous, &effects.stayed);
         lines.extend(unhealthy.map(|error| format!("that revision is not healthy either: {}", error.message)));
         lines.extend(effects.warnings.into_iter().chain(problems));
         ctx.amend_error(|error| {
@@ -357,16 +355,25 @@ impl Stacks {
         self.clean_up(ctx.actor(), &stack_ref(name), leftovers).await
     }
 
-    /// Stores the objects from before the change again, in one commit.
+    /// Stores the objects from before the change again, in one commit. Healthy workloads with data stay, unless the change was
+    /// cancelled or not confirmed. Its user then wants the earlier state, however healthy the new one is.
     async fn commit_rollback(&self, ctx: &Context<Data>, data: &Data, revisions: Revisions) -> Result<()> {
         let name = &data.stack;
         ctx.progress(OperationProgress::message("rolling back"));
-        let objects = self.read_content(name, Content::BeforeChange).await?;
+        let mut objects = self.read_content(name, Content::BeforeChange).await?;
+        let has_failed =
+            !ctx.is_cancelled() && state_of(&self.cluster.cached(), name, revisions.number) == Some(RevisionState::Applying);
+        let stayed = match &data.progress.applied {
+            Some(applied) if has_failed => self.healthy_with_data(&objects, &applied.awaited).await,
+            _ => Vec::new(),
+        };
+        let keep = staying::with_needs(&self.cluster.state(), name, &objects, &stayed);
+        objects.retain(|object| !keep.contains(&object.reference()));
         let items = item::parse_all(&objects)?;
         // The servers' reports list the volumes that have no record.
         self.cluster.wait_for_reports().await;
         let external = super::requirements::external_volumes(&self.cluster.state(), &items);
-        let request = StackRequest { objects, external, ..StackRequest::default() };
+        let request = StackRequest { objects, keep, external, ..StackRequest::default() };
         let mut change = Change::new(Owner::Stack(name), &request, Purpose::Rollback);
         self.prepare(ctx.actor(), &mut change, items, false).await?;
         let _blocker = self.images.block_pruning().await;
@@ -383,7 +390,7 @@ impl Stacks {
                 for object in data.progress.applied.iter().flat_map(|applied| &applied.adopted) {
                     txn.edit_metadata(object, |metadata| metadata.owner = None)?;
                 }
-                data.progress.rolled_back = Some(staged.effects);
+                data.progress.rolled_back = Some(Effects { stayed: stayed.clone(), ..staged.effects });
                 stage_failure(txn, ctx, name, revisions)
             })
         });
@@ -420,6 +427,7 @@ impl Stacks {
             data.progress.summary = Some(format!("stack {name} is deleted"));
             data.progress.warnings = kept.iter().map(|object| format!("{object} is kept")).collect();
             txn.event(stack_ref(name), EventReason::Deleted, "deleted");
+            super::protection::stage_deletion(txn, name, &kept)?;
             history::stage_delete(txn, name)
         });
         deleted.await

@@ -158,7 +158,7 @@ impl Stacks {
         if is_idle && !dry_run {
             let current =
                 if request.keep.is_empty() { self.record_drift(actor, name, revision, &staged).await? } else { revision };
-            self.update_source(actor, name, current, &request).await?;
+            self.update_files(actor, name, current, &change).await?;
         }
         if is_idle || dry_run {
             return Ok(plan);
@@ -176,6 +176,19 @@ impl Stacks {
             operation::start(txn, Start::<Self> { target, description, steps: steps.clone(), data, secret })
         });
         Ok(StackPlan { operation: Some(started.await?.0), ..plan })
+    }
+
+    /// Stores the files of a change that alters no object, and what they declare. They may now have a value that a command has set.
+    async fn update_files(&self, actor: &Actor, name: &Name, revision: u32, change: &Change<'_>) -> Result<()> {
+        self.update_source(actor, name, revision, change.request).await?;
+        if change.declarations.is_none() {
+            return Ok(());
+        }
+        let stored = self.cluster.transact(actor, false, |txn| {
+            history::find(&txn.cached(), name)?;
+            self.stage_declarations(txn, change)
+        });
+        stored.await.map(drop)
     }
 
     /// Stores the objects as a new revision if they equal the files but not the current revision. That is the case once a change

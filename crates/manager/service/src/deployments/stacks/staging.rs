@@ -53,6 +53,7 @@ impl Stacks {
         let (earlier, exact) = (txn.cached(), Detail::Exact(self.cluster.keys()));
         let mut effects = crate::kubernetes::manifests::in_batch(|| self.stage_items(txn, change))?;
         effects.started = stage_starts(txn, &earlier.state, change)?;
+        self.stage_declarations(txn, change)?;
         let (later, members) = (txn.cached(), change.owner.members(&earlier.state));
         let (before, after) = (&earlier.state, &later.state);
         let (mut changes, mut seen) = (Vec::new(), BTreeSet::new());

@@ -88,7 +88,8 @@ impl Databases {
         self.cluster.transact(actor, request.dry_run, |txn| self.stage_grant(txn, name, request)).await
     }
 
-    /// Stores a user's new password. The summary names the operation that waits until the instance has applied it.
+    /// Stores a user's new password, also in the workloads and secrets that have the old one. The summary names the operation that
+    /// waits until the instance has applied it.
     pub async fn set_password(
         &self,
         actor: &Actor,
@@ -124,6 +125,9 @@ impl Databases {
         txn.note(format!("change db {name}"));
         txn.event(db_ref(name), EventReason::Changed, "made or changed");
         txn.put(&record)?;
+        if let Some(after) = records::db_spec(&record) {
+            self.stage_consumers(txn, name, before, after)?;
+        }
         stage_change_operation(txn, name, Some(before))
     }
 

@@ -2,6 +2,7 @@
 //! them.
 
 mod change;
+mod consumers;
 mod dump;
 mod existing_data;
 mod grant;
@@ -10,6 +11,7 @@ mod promotion;
 mod readiness;
 mod removal;
 mod restore;
+pub(crate) mod rotation;
 mod settings;
 #[cfg(test)]
 mod tests;

@@ -43,7 +43,7 @@ fn wordpress_keeps_its_data(lab: &Lab) {
         lab.command(&[&["db"], line].concat()).timeout(TIMEOUT * 2).run().assert_code(0);
     }
     let changed = lab.roost(&["db", "password", "blog-db", "blog", "--dry-run"]).assert_code(2);
-    assert!(changed.stderr.contains("app blog keeps the old password"), "{changed}");
+    assert!(changed.stdout.contains("container blog gets the new password of blog"), "{changed}");
     let homes = [other.clone(), other];
     lab.ok(&["rm", "-f", "blog"]);
     lab.ok(&["deldb", "blog-db"]);

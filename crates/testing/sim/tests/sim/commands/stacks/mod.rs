@@ -3,4 +3,5 @@
 mod backups;
 mod files;
 mod manager;
+mod protection;
 mod undo;

@@ -1,0 +1,110 @@
+//! Tests that rollbacks and later deployments keep replicas, copies, backups, new passwords and converted data.
+
+use super::files::{run, write};
+use crate::commands::{
+    databases::with_image,
+    harness::{Lab, TIMEOUT, eventually, ok, with_tiny, words},
+};
+use serde_json::Value;
+
+/// Returns a variable of a job's running instance.
+fn variable(lab: &Lab, job: &str, name: &str) -> Option<String> {
+    let pod = lab.pod(&format!("{job}/1"))?;
+    pod.containers[0].env.iter().find_map(|entry| Some(entry.strip_prefix(name)?.strip_prefix('=')?.to_owned()))
+}
+
+#[track_caller]
+fn wait_for_variable(lab: &Lab, job: &str, name: &str, value: &str) {
+    eventually(TIMEOUT * 6, "the instance has the variable", || variable(lab, job, name).as_deref() == Some(value));
+}
+
+/// Returns a stack with a database whose password is `first`, and a job that uses it.
+fn shop(version: u32) -> String {
+    format!(
+        "stack: shop
+dbs:
+  db:
+    engine: mysql
+    server: s1
+    image: mariadb
+    databases: [shop]
+    users: {{app: {{databases: [shop], password: {{file: password}}}}}}
+jobs:
+  web: {{image: mariadb, command: [sleep, '600'], env: {{V: v{version}, URL: 'mysql://app:first@db/shop'}}}}
+"
+    )
+}
+
+#[test]
+fn a_replica_and_a_new_password_outlast_rollbacks_and_deployments() {
+    with_image(2, |lab| {
+        write(lab, "password", "first");
+        for version in 1..=2 {
+            run(lab, "apply", &shop(version)).assert_code(0);
+        }
+        ok(lab, "db replica db s2");
+        assert!(ok(lab, "db password db app -p second").stderr.contains("job web gets the new password of app"));
+        let check = |version: &str| {
+            wait_for_variable(lab, "web", "V", version);
+            wait_for_variable(lab, "web", "URL", "mysql://app:second@db/shop");
+            assert_eq!(lab.get::<Value>(&words("db show db"))["spec"]["replica"], "s2");
+        };
+        check("v2");
+        assert!(ok(lab, "stack undo shop").stderr.contains("db db keeps its replica on s2"));
+        check("v1");
+        for version in 3..=4 {
+            let out = run(lab, "apply", &shop(version)).assert_code(0);
+            assert!(out.stderr.contains("keep the present password of app"), "{out}");
+            check(&format!("v{version}"));
+        }
+        ok(lab, "job rollback web");
+        check("v3");
+        ok(lab, "db replica db none");
+        assert!(lab.get::<Value>(&words("db show db"))["spec"]["replica"].is_null());
+    });
+}
+
+#[test]
+fn a_backup_stays_until_a_command_removes_it() {
+    with_tiny(1, |lab| {
+        write(lab, "key", "correct horse battery");
+        let plain = "stack: shop\nvolumes: {data: {server: s1}}\n";
+        let saved = format!("{plain}backups: {{data: {{subject: volume/data, to: /backups, passphrase: {{file: key}}}}}}\n");
+        run(lab, "apply", plain).assert_code(0);
+        run(lab, "apply", &saved).assert_code(0);
+        assert!(ok(lab, "stack undo shop").stderr.contains("backup data stays"));
+        ok(lab, "backup set data --keep 30");
+        for text in [plain, saved.as_str(), saved.as_str()] {
+            run(lab, "apply", text).assert_code(0);
+            assert_eq!(lab.get::<Value>(&words("backup show data"))["spec"]["keep"], 30);
+        }
+        run(lab, "apply --remove-data -y", plain).assert_code(0);
+        lab.fails(&words("backup show data"), 3);
+    });
+}
+
+#[test]
+fn a_rollback_leaves_a_healthy_job_with_data_on_its_new_version() {
+    with_tiny(1, |lab| {
+        let stack = |version: &str, more: &str| {
+            format!(
+                "stack: shop
+volumes: {{data: {{}}}}
+jobs:
+  db: {{image: tiny, env: {{V: {version}}}, mounts: ['data:/data']}}
+  web: {{image: tiny, env: {{V: {version}}}, after: [db]}}
+{more}"
+            )
+        };
+        run(lab, "apply", &stack("old", "")).assert_code(0);
+        let changed = stack("new", "  migrate: {image: tiny, task: {}, after: [web]}\n");
+        let apply = lab.command(&["apply", "-f", &write(lab, "stack.yaml", &changed)]).start();
+        eventually(TIMEOUT * 6, "the task runs", || lab.pod("migrate/1").is_some());
+        let task = lab.container("migrate/1");
+        lab.server("s1").fakes.runtime.simulate_exit(task.id.unwrap(), Some(3));
+        let failed = apply.wait(TIMEOUT * 6).assert_code(7);
+        assert!(failed.stderr.contains("rolled back: all of stack shop except job db"), "{failed}");
+        wait_for_variable(lab, "web", "V", "old");
+        assert_eq!(variable(lab, "db", "V").as_deref(), Some("new"));
+    });
+}
