@@ -7,7 +7,7 @@ use super::{
     resource::as_db,
 };
 use crate::{
-    managed::databases::rotation::{Passwords, Rotation, escape, variables},
+    managed::databases::rotation::{Passwords, Rotation, in_place_of, variables},
     state::records::{defaults, stored_db},
 };
 use admit::secret_values::decrypt_secret;
@@ -41,14 +41,6 @@ fn workload(item: &Item) -> Option<(&Name, &PodTemplate)> {
         ItemSpec::Container(name, container) => Some((name, &container.template)),
         _ => None,
     }
-}
-
-/// Returns what `wanted` has in the place where `present` has `password`, if they are otherwise the same.
-fn in_place_of(password: &str, present: &str, wanted: &str) -> Option<String> {
-    [password.to_owned(), escape(password)].iter().find_map(|form| {
-        let between = |(at, _): (usize, &str)| wanted.strip_prefix(&present[..at])?.strip_suffix(&present[at + form.len()..]);
-        present.match_indices(form.as_str()).find_map(between).filter(|old| !old.is_empty()).map(str::to_owned)
-    })
 }
 
 /// Gives the workloads and secrets among the items the new password. Returns whether any had the old one.
@@ -153,18 +145,5 @@ impl Context<'_> {
             }
         }
         all
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_old_password_is_found_in_the_place_of_the_present_one() {
-        assert_eq!(in_place_of("new", "new", "old").unwrap(), "old");
-        assert_eq!(in_place_of("a/b", "pg://app:a%2Fb@db/app", "pg://app:old@db/app").unwrap(), "old");
-        assert_eq!(in_place_of("app", "pg://app:app@db/app", "pg://app:old@db/app").unwrap(), "old");
-        assert_eq!(in_place_of("new", "pg://app:new@db/app", "pg://app:old@other/app"), None);
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{
     Databases,
-    rotation::{Passwords, Rotation, escape, mounts, variables},
+    rotation::{Passwords, Rotation, fits_url, mounts, variables, workloads},
 };
 use crate::{
     deployments::stacks::stage_restarts,
@@ -10,7 +10,7 @@ use crate::{
 };
 use admit::secret_values::decrypt_secret;
 use api::{
-    ClusterState, Error, Name, Result,
+    Error, Name, Result,
     cluster::{app::AppRecord, event::EventReason},
     object::{ObjectKind, ObjectRef},
     project::ProjectScope,
@@ -19,13 +19,6 @@ use api::{
 };
 use cluster::Transaction;
 use std::sync::Arc;
-
-/// Returns the jobs and containers that users have defined in a database's project.
-fn workloads<'a>(state: &'a ClusterState, db: &Name) -> Vec<(&'a Name, &'a PodTemplate)> {
-    let jobs = db.project().entries(&state.jobs).filter(|(_, job)| job.run.is_none()).map(|(name, job)| (name, &*job.template));
-    let containers = db.project().entries(&state.containers).map(|(name, spec)| (name, &*spec.template));
-    jobs.chain(containers).filter(|(name, _)| !state.owners.contains_key(*name)).collect()
-}
 
 /// Whether a template mounts one of the changed secrets, and nothing tells its program about the change.
 fn misses_change(template: &PodTemplate, secrets: &[Name]) -> bool {
@@ -37,10 +30,10 @@ fn misses_change(template: &PodTemplate, secrets: &[Name]) -> bool {
 fn check_urls(rotation: &Rotation, secret: &Name, workloads: &[(&Name, &PodTemplate)]) -> Result<()> {
     let login = format!(":${{{secret}}}@");
     let user = workloads.iter().find(|(_, template)| variables(template).any(|(_, value)| value.contains(&login)));
-    match user.filter(|_| escape(&rotation.new) != rotation.new) {
+    match user.filter(|_| !fits_url(&rotation.new)) {
         Some((name, _)) => {
             Err(Error::usage(format!("{name} puts this password into a URL, which cannot contain its characters"))
-                .hint("use only letters, digits and -._~, or leave out --password to get a generated one"))
+                .hint("avoid spaces and characters such as / ? # @ %, or leave out --password to get a generated one"))
         }
         None => Ok(()),
     }

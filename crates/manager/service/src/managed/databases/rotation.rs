@@ -3,17 +3,23 @@
 //! A password such as `shop` may also be the name of a database or the password of something else. It is therefore replaced only
 //! where the text around it, or the name of its variable, shows that it opens this database.
 
-use crate::state::records::stored_db;
+use crate::state::records::{db_spec, stored_db};
+use admit::secret_values::decrypt_secret;
 use api::{
-    ClusterState, Name,
+    ClusterState, Error, Name, Result,
     object::ObjectRef,
-    resource::Kind,
+    project::ProjectScope,
+    resource::{Kind, Record, Spec},
     spec::{PodTemplate, Source},
     stack::generated::PASSWORD_FROM,
 };
+use wire::encryption::Keys;
 
-/// The parts of a variable's name that show that it is about a database.
-const DATABASE_WORDS: [&str; 7] = ["DB", "DATABASE", "DATASOURCE", "SQL", "POSTGRES", "PG", "CONNECTION"];
+/// The beginnings of the words which show that a name is about a database.
+const DATABASE_WORDS: [&str; 10] =
+    ["DB", "DATABASE", "DATASOURCE", "SQL", "MYSQL", "MARIADB", "POSTGRES", "PG", "JDBC", "CONNECTION"];
+/// The beginnings of the words which show that a secret has another purpose, even if its value equals the password.
+const OTHER_WORDS: [&str; 9] = ["KEY", "TOKEN", "SALT", "ADMIN", "SESSION", "JWT", "SMTP", "MAIL", "REDIS"];
 /// The keys that precede a password in a connection string.
 const PASSWORD_KEYS: [&str; 4] = ["password=", "pass=", "pwd=", "&p="];
 
@@ -39,19 +45,39 @@ fn has_word(text: &str, word: &str) -> bool {
     text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '-' && letter != '_').any(|own| own == word)
 }
 
+/// Whether a word of a variable's or a secret's name starts with one of `beginnings`.
+fn is_about(name: &str, beginnings: &[&str]) -> bool {
+    let name = name.to_ascii_uppercase();
+    let mut words = name.split(|letter: char| !letter.is_ascii_alphanumeric());
+    words.any(|word| beginnings.iter().any(|beginning| word.starts_with(*beginning)))
+}
+
 /// Whether a name is about a database, and contains one of `parts`.
 fn is_database_setting(name: &str, parts: &[&str]) -> bool {
-    let name = name.to_ascii_uppercase();
-    DATABASE_WORDS.iter().any(|word| name.contains(*word)) && parts.iter().any(|part| name.contains(*part))
+    let upper = name.to_ascii_uppercase();
+    is_about(name, &DATABASE_WORDS) && parts.iter().any(|part| upper.contains(*part))
+}
+
+/// Whether a URL may contain a password as it is (RFC 3986, 3.2.1).
+pub(super) fn fits_url(password: &str) -> bool {
+    password.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._~!$&'()*+,;=:".contains(&byte))
 }
 
 /// Returns a password as a URL contains it.
-pub(crate) fn escape(password: &str) -> String {
+fn escape(password: &str) -> String {
     let of_byte = |byte: u8| match byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
         true => char::from(byte).to_string(),
         false => format!("%{byte:02X}"),
     };
     password.bytes().map(of_byte).collect()
+}
+
+/// Returns what `wanted` has in the place where `present` has `password`, if they are otherwise the same.
+pub(crate) fn in_place_of(password: &str, present: &str, wanted: &str) -> Option<String> {
+    [password.to_owned(), escape(password)].iter().find_map(|form| {
+        let between = |(at, _): (usize, &str)| wanted.strip_prefix(&present[..at])?.strip_suffix(&present[at + form.len()..]);
+        present.match_indices(form.as_str()).find_map(between).filter(|old| !old.is_empty()).map(str::to_owned)
+    })
 }
 
 /// Returns the names and values of a template's variables.
@@ -100,7 +126,9 @@ impl Rotation {
     /// Whether the text between `before` and `after` is the password of a connection string.
     fn is_password_between(&self, before: &str, after: &str) -> bool {
         let ahead = before.strip_suffix(':').and_then(|rest| rest.strip_suffix(self.user.as_str()));
-        let is_login = after.starts_with('@') && ahead.is_some_and(|rest| rest.is_empty() || rest.ends_with(['/', '=', ' ']));
+        let host = after.strip_prefix('@').and_then(|rest| rest.split(['/', '?', ' ', '\n']).next());
+        let is_login = host.is_some_and(|host| has_word(host, self.db.local()))
+            && ahead.is_some_and(|rest| rest.is_empty() || rest.ends_with(['/', '=', ' ']));
         let key = before.to_ascii_lowercase();
         let is_whole = after.is_empty() || after.starts_with([' ', '&', ';', '\n']);
         is_login || (is_whole && PASSWORD_KEYS.iter().any(|own| key.ends_with(*own)))
@@ -111,13 +139,13 @@ impl Rotation {
         if !has_word(text, self.db.local()) || !has_word(text, &self.user) {
             return None;
         }
-        let new = if text.contains("://") { escape(&self.new) } else { self.new.clone() };
         [self.old.clone(), escape(&self.old)].iter().find_map(|old| {
             let mut changed = text.to_owned();
             for (start, _) in text.rmatch_indices(old.as_str()) {
                 let end = start + old.len();
                 if self.is_password_between(&text[..start], &text[end..]) {
-                    changed.replace_range(start..end, &new);
+                    let is_in_url = text[..start].rsplit(char::is_whitespace).next().is_some_and(|word| word.contains("://"));
+                    changed.replace_range(start..end, &if is_in_url { escape(&self.new) } else { self.new.clone() });
                 }
             }
             (changed != text).then_some(changed)
@@ -156,9 +184,36 @@ impl Rotation {
         let users = workloads.iter().filter(|(_, template)| mounts(template, name));
         let are_clients: Vec<bool> = users.map(|(user, template)| self.is_client(user, template)).collect();
         let is_named = is_database_setting(name.local(), &["PASS", "PW"]);
-        let is_password = are_clients.contains(&true) && (is_named || !are_clients.contains(&false));
+        let is_other = are_clients.contains(&false) || is_about(name.local(), &OTHER_WORDS);
+        let is_password = are_clients.contains(&true) && (is_named || !is_other);
         (is_password || self.linked.as_deref() == Some(name.local())).then(|| format!("{}{end}", self.new))
     }
+}
+
+/// Returns the jobs and containers that users have defined in a database's project.
+pub(super) fn workloads<'a>(state: &'a ClusterState, db: &Name) -> Vec<(&'a Name, &'a PodTemplate)> {
+    let jobs = db.project().entries(&state.jobs).filter(|(_, job)| job.run.is_none()).map(|(name, job)| (name, &*job.template));
+    let containers = db.project().entries(&state.containers).map(|(name, spec)| (name, &*spec.template));
+    jobs.chain(containers).filter(|(name, _)| !state.owners.contains_key(*name)).collect()
+}
+
+/// Refuses an earlier version of a secret if it would replace a database's present password with an old one.
+pub(crate) fn check_restored_secret(state: &ClusterState, keys: &Keys, present: &Record, earlier: &Record) -> Result<()> {
+    let text = |record: &Record| if let Spec::Secret(secret) = &record.spec { decrypt_secret(secret, keys).ok() } else { None };
+    let Some((now, wanted)) = text(present).zip(text(earlier)).filter(|(now, wanted)| now != wanted) else { return Ok(()) };
+    let name = &present.name;
+    for record in state.records.in_scope(Kind::Db, ProjectScope::One(name.project())) {
+        let (Some(spec), db) = (db_spec(record), &record.name) else { continue };
+        for (user, account) in &spec.users {
+            let Ok(new) = decrypt_secret(&account.password, keys) else { continue };
+            let Some(old) = in_place_of(&new, &now, &wanted) else { continue };
+            if Rotation::of(state, db, user, Passwords { old, new }).secret(name, &wanted, &workloads(state, db)).is_some() {
+                let error = Error::conflict(format!("that version of secret {name} has a password that db {db} does not accept"));
+                return Err(error.hint(format!("to change the password in both: roost db password {db} {user}")));
+            }
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -177,7 +232,7 @@ mod tests {
     }
 
     fn template(env: Value) -> PodTemplate {
-        let files = json!([{"path": "/key", "from": {"secret": "key"}}]);
+        let files = json!([{"path": "/login", "from": {"secret": "login"}}, {"path": "/key", "from": {"secret": "app-key"}}]);
         let main = json!({"name": "main", "image": {"name": "web"}, "env": env, "files": files});
         serde_json::from_value(json!({"containers": [main]})).unwrap()
     }
@@ -187,7 +242,14 @@ mod tests {
         let changed = |text: &str| rotation().connection(text);
         assert_eq!(changed("postgres://shop:shop@pg:5432/shop").unwrap(), "postgres://shop:a%2Fb@pg:5432/shop");
         assert_eq!(changed("host=pg user=shop password=shop dbname=shop").unwrap(), "host=pg user=shop password=a/b dbname=shop");
-        for other in ["redis://shop:shop@cache", "postgres://myshop:shop@pg/shop", "host=pg user=shop password=shopping"] {
+        let lines = changed("DSN=shop:shop@tcp(pg:3306)/shop\nQUEUE=amqp://shop:shop@queue").unwrap();
+        assert_eq!(lines, "DSN=shop:a/b@tcp(pg:3306)/shop\nQUEUE=amqp://shop:shop@queue");
+        for other in [
+            "redis://shop:shop@cache",
+            "postgres://shop:shop@other/pg",
+            "postgres://myshop:shop@pg/shop",
+            "host=pg user=shop password=shopping",
+        ] {
             assert_eq!(changed(other), None, "{other}");
         }
     }
@@ -195,7 +257,7 @@ mod tests {
     #[test]
     fn a_bare_password_changes_only_in_the_database_variable_of_a_client() {
         let with = |host: &str, user: &str, password: &str| {
-            template(json!({"DB_HOST": host, "DB_USER": user, "DB_NAME": "shop", "DB_PASS": password, "ADMIN_PASSWORD": "shop"}))
+            template(json!({"DB_HOST": host, "DB_USER": user, "DB_NAME": "shop", "DB_PASS": password, "GPG_PASSPHRASE": "shop"}))
         };
         let changed = |template: PodTemplate| rotation().template(&name("web"), &template);
         assert_eq!(changed(with("pg:5432", "shop", "shop")), Some(with("pg:5432", "shop", "a/b")));
@@ -206,8 +268,22 @@ mod tests {
     fn a_secret_changes_if_it_is_linked_or_only_clients_mount_it() {
         let (web, client, other) = (name("web"), template(json!({"HOST": "pg"})), template(json!({})));
         assert_eq!(rotation().secret(&name("linked"), "shop", &[]).unwrap(), "a/b");
-        assert_eq!(rotation().secret(&name("key"), "shop\n", &[(&web, &client)]).unwrap(), "a/b\n");
-        assert_eq!(rotation().secret(&name("key"), "shop", &[(&web, &client), (&web, &other)]), None);
-        assert_eq!(rotation().secret(&name("key"), "shop", &[]), None);
+        assert_eq!(rotation().secret(&name("login"), "shop\n", &[(&web, &client)]).unwrap(), "a/b\n");
+        assert_eq!(rotation().secret(&name("login"), "shop", &[(&web, &client), (&web, &other)]), None);
+        assert_eq!(rotation().secret(&name("login"), "shop", &[]), None);
+        assert_eq!(rotation().secret(&name("app-key"), "shop", &[(&web, &client)]), None);
+    }
+
+    #[test]
+    fn only_delimiters_and_escapes_do_not_fit_a_url() {
+        assert!(fits_url("S3cret!+$=") && !["a/b", "a@b", "a#b", "a%b", "a b"].into_iter().any(fits_url));
+    }
+
+    #[test]
+    fn an_old_password_is_found_in_the_place_of_the_present_one() {
+        assert_eq!(in_place_of("new", "new", "old").unwrap(), "old");
+        assert_eq!(in_place_of("a/b", "pg://app:a%2Fb@db/app", "pg://app:old@db/app").unwrap(), "old");
+        assert_eq!(in_place_of("app", "pg://app:app@db/app", "pg://app:old@db/app").unwrap(), "old");
+        assert_eq!(in_place_of("new", "pg://app:new@db/app", "pg://app:old@other/app"), None);
     }
 }

@@ -1,7 +1,10 @@
 //! Lists the earlier versions of configs and secrets, and restores one as a new version.
 
 use super::{ResourceId, Resources};
-use crate::state::records::{find, next_version};
+use crate::{
+    managed::databases::rotation::check_restored_secret,
+    state::records::{find, next_version},
+};
 use admit::Actor;
 use api::{Error, Result, cluster::event::EventReason, resource::Record, view::ChangeSummary};
 
@@ -25,6 +28,7 @@ impl Resources {
             }
             let mut earlier = find_earlier_version(&now, version)?.clone();
             earlier.sealed_values().iter().try_for_each(|value| self.cluster.keys().open(value).map(drop))?;
+            check_restored_secret(&state, self.cluster.keys(), &now, &earlier)?;
             let next = next_version(Some(&now), name, earlier.spec, None)?;
             admit::resource::check_total_size(&state, &next)?;
             txn.note(format!("restore version {} of {word} {name} as version {}", earlier.generation, next.generation));

@@ -3,7 +3,7 @@
 use super::files::{run, write};
 use crate::commands::{
     databases::with_image,
-    harness::{Lab, TIMEOUT, eventually, ok, with_tiny, words},
+    harness::{Lab, TIMEOUT, eventually, fails, ok, run_with_stdin, with_tiny, words},
 };
 use serde_json::Value;
 
@@ -61,6 +61,16 @@ fn a_replica_and_a_new_password_outlast_rollbacks_and_deployments() {
         check("v3");
         ok(lab, "db replica db none");
         assert!(lab.get::<Value>(&words("db show db"))["spec"]["replica"].is_null());
+    });
+}
+
+#[test]
+fn a_secret_gets_a_new_password_and_cannot_go_back_to_the_old_one() {
+    with_image(1, |lab| {
+        ok(lab, "db add mysql s1 app shop -n db -p first --image mariadb");
+        run_with_stdin(lab, "secret add url", "mysql://app:first@db/shop").assert_code(0);
+        assert!(ok(lab, "db password db app -p second").stderr.contains("secret url gets the new password of app"));
+        fails(lab, "secret rollback url", 4, "roost db password db app");
     });
 }
 
