@@ -104,7 +104,10 @@ const DEPLOY: &[(&str, Verdict)] = &[
     ("resources.reservations.devices.*.options", DEVICE_DETAILS),
     ("restart_policy.delay restart_policy.window", NoEffect("Roost waits longer after each failure")),
     ("rollback_config", NoEffect("a rollback uses the settings of update_config")),
-    ("update_config.failure_action update_config.max_failure_ratio", NoEffect("any failure rolls the whole stack back")),
+    (
+        "update_config.failure_action update_config.max_failure_ratio",
+        NoEffect("any failure rolls back all but the healthy services with data"),
+    ),
     ("update_config.order", NoEffect("the new instance starts first, unless it needs the old one's data, address or ports")),
     ("resources.reservations.generic_resources", Refused("servers declare no such resources; use a constraint on a label")),
 ];
