@@ -148,7 +148,7 @@ pub async fn stop(call: Call) -> Reply {
     // Version 1 of Compose stops a container before it creates the successor, which the manager would then refuse.
     let is_old_compose = call.header("user-agent").is_some_and(|agent| agent.starts_with("docker-compose/1."));
     if let Some(service) = found.template.service().filter(|_| is_old_compose && found.view.job.is_some()) {
-        let error = format!("roost compose runs the project {}, so docker-compose cannot replace its containers", service.stack);
+        let error = format!("a stack runs the project {}, so docker-compose cannot replace its containers", service.stack);
         return Err(Error::conflict(error).hint("use roost compose up, stop or down"));
     }
     set_power(&call, &found, "stop").await?;

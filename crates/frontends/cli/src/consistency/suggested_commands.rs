@@ -130,7 +130,7 @@ fn find_files(dir: &Path, extension: &str) -> Vec<PathBuf> {
             true => find_files(&path, extension),
             false => vec![path],
         })
-        .filter(|path| path.extension().is_some_and(|found| found == extension) && !path.ends_with("tests.rs"))
+        .filter(|path| path.extension().is_some_and(|found| found == extension) && !path.to_string_lossy().ends_with("tests.rs"))
         .collect()
 }
 

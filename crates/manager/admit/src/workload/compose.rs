@@ -25,7 +25,7 @@ pub fn check_container(state: &ClusterState, spec: &ContainerSpec) -> Result<()>
     if !spec.name.project().entries(&state.jobs).any(|(_, job)| is_service_of(job, project)) {
         return Ok(());
     }
-    Err(Error::conflict(format!("roost compose runs the project {project}, so Docker Compose cannot run it too")).hint(format!(
+    Err(Error::conflict(format!("a stack runs the project {project}, so Docker Compose cannot run it too")).hint(format!(
         "use roost compose up, or first remove its services and keep its volumes: roost compose -p {project} down"
     )))
 }

@@ -176,7 +176,7 @@ impl<'a> Advice<'a> {
 fn program(state: &ClusterState, stored_name: &str) -> String {
     let project = ProjectId::of(stored_name);
     let name = state.projects.name_of(project).filter(|_| !project.is_default());
-    name.map_or_else(|| "roost".to_owned(), |name| format!("roost --project {name}"))
+    name.map_or_else(|| "roost".to_owned(), |name| ["roost", "--project", name].join(" "))
 }
 
 /// Returns the command line of a restore, without its `--point`.

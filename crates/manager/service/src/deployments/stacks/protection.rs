@@ -88,7 +88,8 @@ fn keep_backup(name: &Name, wanted: &mut Backup, present: &Backup, basis: &Basis
         wanted.every = present.every;
         kept.push("interval");
     }
-    (!kept.is_empty()).then(|| format!("backup {name} keeps its {}; roost backup set changes that", kept.join(" and ")))
+    (!kept.is_empty())
+        .then(|| format!("backup {name} keeps its {}; to change that: roost backup set {name} --help", kept.join(" and ")))
 }
 
 /// Adapts one item to the protection that its object has now, and returns the warnings.

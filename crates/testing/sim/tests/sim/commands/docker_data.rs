@@ -87,7 +87,7 @@ fn one_compose_program_at_a_time_runs_a_project() {
         compose(lab, "up -d", 0);
         let instance = lab.pod("shop-db/1").unwrap().id;
         let refusal = create(lab, 409, "successor", json!({"Labels": labels}));
-        assert!(refusal.to_string().contains("roost compose runs the project shop"), "{refusal}");
+        assert!(refusal.to_string().contains("a stack runs the project shop"), "{refusal}");
         assert_eq!(Vec::from_iter(lab.pods("s1").iter().map(|pod| pod.id)), [instance]);
     });
 }
