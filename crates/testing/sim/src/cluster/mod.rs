@@ -195,6 +195,11 @@ impl Cluster {
         written.map(drop).map_err(|error| Error::failed(error.to_string()))
     }
 
+    /// Calls a function just before each start of a pod. The test then writes and checks the data in volumes, instead of the cluster.
+    pub fn observe_starts(&self, observer: impl Fn(&driver::runtime::PodRun) + 'static) {
+        self.programs.observe_starts(Box::new(observer));
+    }
+
     /// Fails the run if the holder of a volume lacks the data that a pod wrote into it. Call it when the cluster is at rest.
     pub fn check_volume_data(&self) {
         self.programs.check_data(|server| Layout::of(server).volumes());

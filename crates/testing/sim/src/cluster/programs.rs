@@ -27,6 +27,9 @@ thread_local! {
     static PROGRAMS: RefCell<Weak<Programs>> = const { RefCell::new(Weak::new()) };
 }
 
+/// Is called just before a pod starts.
+pub type StartObserver = Box<dyn Fn(&PodRun)>;
+
 /// A server that runs pods.
 #[derive(Clone)]
 pub struct Host {
@@ -56,12 +59,14 @@ pub struct Programs {
     written: RefCell<BTreeSet<String>>,
     /// The epochs at which volumes have failed over.
     failovers: RefCell<BTreeSet<(String, u64)>>,
+    /// If it is set, the programs leave their volumes to the test.
+    observer: RefCell<Option<StartObserver>>,
 }
 
 impl Programs {
     pub fn start(store: &Rc<DurableStore>) -> Rc<Self> {
-        let (hosts, running, written, failovers) = Default::default();
-        let programs = Rc::new(Self { store: Rc::clone(store), hosts, running, written, failovers });
+        let (hosts, running, written, failovers, observer) = Default::default();
+        let programs = Rc::new(Self { store: Rc::clone(store), hosts, running, written, failovers, observer });
         PROGRAMS.set(Rc::downgrade(&programs));
         let (guests, observer) = (Rc::downgrade(&programs), Rc::downgrade(&programs));
         os::network::set_guests(Rc::new(move |address| guests.upgrade()?.find(address)));
@@ -98,6 +103,10 @@ impl Programs {
                 os::fail(format!("the data of volume {name} is not on its holder {holder}"));
             }
         }
+    }
+
+    pub fn observe_starts(&self, observer: StartObserver) {
+        self.observer.replace(Some(observer));
     }
 
     /// Stops expecting a volume's data.
@@ -140,6 +149,7 @@ impl Programs {
         let mounts = pod.containers.iter().flat_map(|container| &container.mounts);
         let names = mounts.filter_map(|mount| mount.source.strip_prefix(&host.volumes).ok()?.to_str());
         let volumes: Vec<String> = names.filter(|name| self.record(name).is_some()).map(str::to_owned).collect();
+        self.observer.borrow().iter().for_each(|observer| observer(pod));
         volumes.iter().for_each(|name| self.mount(&host, name));
         if let Some(other) = self.running.borrow().iter().find(|other| other.address == pod.address) {
             os::fail(format!("the pods {} and {} both have the address {}", other.id, pod.id, pod.address));
@@ -155,6 +165,9 @@ impl Programs {
         let is_elsewhere = |other: &&Program| other.host.machine.address != host.machine.address && other.volumes.contains(name);
         if let Some(other) = self.running.borrow().iter().find(is_elsewhere) {
             os::fail(format!("volume {name} has two writers: pod {} uses it on {}", other.id, other.host.machine.address));
+        }
+        if self.observer.borrow().is_some() {
+            return;
         }
         let directory = host.volumes.join(name);
         if self.written.borrow_mut().insert(name.clone()) {

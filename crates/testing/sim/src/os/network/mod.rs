@@ -76,7 +76,7 @@ pub fn set_powered(machine: Ipv4Addr, powered: bool) {
     streams::wake_all();
 }
 
-pub(crate) fn is_powered(machine: Ipv4Addr) -> bool {
+pub fn is_powered(machine: Ipv4Addr) -> bool {
     TOPOLOGY.with_borrow(|topology| topology.machines.get(&machine) == Some(&None))
 }
 

@@ -64,6 +64,12 @@ fn engine_file(layer: &Path) -> PathBuf {
     os::directory().join("engines").join(layer.file_name().unwrap_or_default())
 }
 
+/// Returns the rows in a volume, including those that a replica has yet to apply. A volume without a database has none.
+pub fn rows_in(volume: &Path) -> Vec<String> {
+    let read = |file: &str| read_json::<Data>(&volume.join(DATA_DIR).join(file));
+    read(RECEIVED_FILE).or_else(|_| read(TABLE_FILE)).map(|data| data.rows).unwrap_or_default()
+}
+
 fn read_json<T: DeserializeOwned>(file: &Path) -> io::Result<T> {
     Ok(serde_json::from_slice(&fs::read(file)?)?)
 }
@@ -95,7 +101,7 @@ impl Instance {
     }
 
     /// Returns `None` unless the pod is a database's, and has an [`Engine`] in its image.
-    fn of(pod: &PodRun) -> Option<Self> {
+    pub fn of(pod: &PodRun) -> Option<Self> {
         let main = pod.containers.first()?;
         let source = |target: &str| main.mounts.iter().find(|mount| mount.target == target).map(|mount| mount.source.clone());
         let (volume, config) = (source(DATA)?, source(SERVICE_CONFIG_DIR)?);
@@ -105,6 +111,11 @@ impl Instance {
     /// Returns `primary`, `replica` or `upgrade`.
     pub fn role(&self) -> String {
         self.word("role", 0)
+    }
+
+    /// Returns the host's path of the volume.
+    pub fn volume(&self) -> &Path {
+        &self.volume
     }
 
     /// Returns the data that clients see.

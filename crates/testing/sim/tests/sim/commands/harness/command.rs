@@ -111,9 +111,16 @@ impl Background {
     /// Waits for the command to exit and returns its output. Panics if that takes longer than `limit`.
     #[track_caller]
     pub fn wait(self, limit: Duration) -> Output {
+        let out = self.wait_or_interrupt(limit);
+        assert!(self.exit.get().is_some(), "hangs for {limit:?}: {}\n{}\n{}", out.command_line, out.stdout, out.stderr);
+        out
+    }
+
+    /// Like [`Self::wait`], but a command that still runs after `limit` gets the exit code of Ctrl-C. Drop it to kill it.
+    pub fn wait_or_interrupt(&self, limit: Duration) -> Output {
         block_on(tokio::time::timeout(limit, self.process.ended())).ok();
         let (command_line, stdout, stderr) = (self.command_line.clone(), self.stdout(), text(&self.streams.stderr));
-        let Some((code, elapsed)) = self.exit.get() else { panic!("hangs for {limit:?}: {command_line}\n{stdout}\n{stderr}") };
+        let (code, elapsed) = self.exit.get().unwrap_or((128 + libc::SIGINT, limit));
         Output { command_line, code, stdout, stderr, elapsed }
     }
 }

@@ -53,7 +53,8 @@ pub struct Lab {
 }
 
 impl Lab {
-    fn start(servers: u8) -> Self {
+    /// Starts a cluster. Call it in blocking work of a simulation, as [`up`] does.
+    pub fn start(servers: u8) -> Self {
         let lab = Self { cluster: block_on(Box::pin(Cluster::start(servers))).unwrap(), files: os::directory().join("files") };
         fs::create_dir(&lab.files).unwrap();
         for server in &lab.cluster.servers {
