@@ -15,3 +15,4 @@ mod operations;
 mod overload;
 mod projects;
 mod seeds;
+mod user_histories;

@@ -1,0 +1,106 @@
+//! Tests that the model notices each broken rule, with worlds that no product has made.
+
+use super::{Change, Model, Rule};
+use crate::user_histories::{
+    step::{Intent, Outcome},
+    world::{Marks, Mount, Place, World},
+};
+use std::time::Duration;
+
+fn place(server: &str) -> Place {
+    Place { server: server.to_owned(), directory: "data".to_owned(), path: server.into() }
+}
+
+/// Returns a world without a workload, in which `s1` has the volume `data` with the mark 0 if `has_data` is set.
+fn idle(has_data: bool) -> World {
+    World { disks: Vec::from_iter(has_data.then(|| (place("s1"), Marks::from([0])))), is_at_rest: true, ..World::default() }
+}
+
+/// Returns a world in which a container runs with the volume `data` of a server.
+fn running(reader: &str, server: &str) -> World {
+    let (mut world, marks) = (idle(true), Marks::from_iter((server == "s1").then_some(0)));
+    let (reader, data) = (reader.to_owned(), "volume/data".to_owned());
+    world.listed.instances.insert(reader.clone());
+    world.processes.insert((server.to_owned(), 1), reader.clone());
+    world.mounts.push(Mount { reader, data, place: place(server), is_running: true, may_start_empty: false, marks });
+    world
+}
+
+/// Returns a model in which the container `app` has written the mark 0 on `s1`.
+fn model() -> Model {
+    let mut model = Model::default();
+    let mark = model.new_mark(Duration::ZERO);
+    model.wrote(&running("app", "s1").mounts[0], mark);
+    model
+}
+
+fn done<'a>(intents: &'a [Intent], before: &'a World, after: &'a World) -> Change<'a> {
+    Change { intents, outcome: Outcome::Done, plan: None, before, after }
+}
+
+fn broken(model: &mut Model, change: &Change) -> Vec<Rule> {
+    model.check(change).violations.iter().map(|violation| violation.rule).collect()
+}
+
+#[test]
+fn only_a_new_reader_may_start_empty() {
+    let before = running("app", "s1");
+    for (reader, server, is_allowed, is_broken) in
+        [("app", "s1", false, false), ("app", "s2", true, true), ("new", "s2", false, true), ("new", "s2", true, false)]
+    {
+        let mut after = running(reader, server);
+        after.mounts[0].may_start_empty = is_allowed;
+        let expected = Vec::from_iter(is_broken.then_some(Rule::ReadsWhatItWrote));
+        assert_eq!(broken(&mut model(), &done(&[], &before, &after)), expected, "{reader} on {server}");
+    }
+}
+
+#[test]
+fn a_prune_covers_only_what_nothing_needs() {
+    let (prune, mut before, after) = ([Intent::PrunesVolumes { named: true }], idle(true), idle(false));
+    let verdict = model().check(&done(&prune, &before, &after));
+    assert!(verdict.violations.is_empty());
+    assert_eq!(verdict.removed[0].marks, Marks::from([0]));
+    assert_eq!(broken(&mut model(), &done(&[Intent::PrunesVolumes { named: false }], &before, &after)), [Rule::RemovalIsCovered]);
+    before.listed.needed.push(("volume/data".to_owned(), "job web".to_owned()));
+    assert_eq!(broken(&mut model(), &done(&prune, &before, &after)), [Rule::RemovalIsCovered]);
+}
+
+#[test]
+fn a_refused_command_may_only_leave_everything_as_it_was() {
+    let (deletes, before) = ([Intent::DeletesVolume("data".to_owned())], running("app", "s1"));
+    let refused = |after: &World| broken(&mut model(), &Change { outcome: Outcome::Refused, ..done(&deletes, &before, after) });
+    assert_eq!(refused(&before), []);
+    assert_eq!(refused(&idle(true)), [Rule::RefusalChangesNothing]);
+    assert_eq!(refused(&idle(false)), [Rule::RefusalChangesNothing; 2]);
+}
+
+#[test]
+fn a_dry_run_must_name_the_whole_name() {
+    let (deletes, before, after) = ([Intent::DeletesVolume("data".to_owned())], idle(true), idle(false));
+    let with_plan = |plan| broken(&mut model(), &Change { plan: Some(plan), ..done(&deletes, &before, &after) });
+    assert_eq!(with_plan("delete volume data\n"), []);
+    assert_eq!(with_plan("delete volume shop_data\n"), [Rule::DryRunNamesRemovals]);
+}
+
+#[test]
+fn files_remove_only_the_protection_that_they_have_declared() {
+    let deploys =
+        |protection: &[String]| [Intent::Deploys { owner: "shop".to_owned(), data: Vec::new(), protection: protection.to_vec() }];
+    let (replica, mut plain) = ("replica/main".to_owned(), World::default());
+    plain.listed.databases.insert("main".to_owned(), "s1".to_owned());
+    let mut protected = plain.clone();
+    protected.listed.protection.insert(replica.clone(), String::new());
+    let (declares, by_hand, rollback) =
+        (deploys(std::slice::from_ref(&replica)), [Intent::Protects(replica)], [Intent::RollsBack("shop".to_owned())]);
+    for (first, second, is_broken) in
+        [(&declares, &deploys(&[]), false), (&by_hand, &deploys(&[]), true), (&declares, &rollback, true)]
+    {
+        let mut model = Model::default();
+        assert_eq!(broken(&mut model, &done(first, &plain, &protected)), []);
+        assert_eq!(
+            broken(&mut model, &done(second, &protected, &plain)),
+            Vec::from_iter(is_broken.then_some(Rule::ProtectionStays))
+        );
+    }
+}
