@@ -6,7 +6,7 @@ mod replication;
 use api::{ClusterState, Error, Name, Result, cluster::event::EventReason, volume::Volume};
 use base::{backoff::Backoff, reconcile::Outcome, supervise::Scope, sync::IgnorePoison as _};
 use cluster::{Cluster, clock};
-use service::storage::volumes::{RETRY, SYSTEM, Volumes, failover};
+use service::storage::volumes::{RETRY, SYSTEM, Volumes, failover, is_releasable};
 use std::{
     collections::BTreeSet,
     sync::{Arc, Mutex},
@@ -27,13 +27,15 @@ enum TaskKind {
     Replicate(Name),
     /// Fail over when the lease of the server that holds the volume expires.
     WatchLease,
+    /// Delete the record that the volume of a job's slot had for a move.
+    Release,
 }
 
 impl TaskKind {
     /// Returns the reason of the event for a task of this kind that fails.
     const fn failure_reason(&self) -> EventReason {
         match self {
-            Self::Bind(_) => EventReason::Failed,
+            Self::Bind(_) | Self::Release => EventReason::Failed,
             Self::AssignCopies | Self::Replicate(_) => EventReason::ReplicationFailed,
             Self::WatchLease => EventReason::FailoverBlocked,
         }
@@ -59,6 +61,9 @@ fn needed_tasks(state: &ClusterState, volume: &Volume) -> Vec<TaskKind> {
     // The holder's data may be older than a copy, so it must not overwrite one.
     if plan::storage::conflicts::find(state, api::cluster::generations::ConflictSubject::Volume, &volume.name).is_some() {
         return Vec::new();
+    }
+    if is_releasable(state, volume) {
+        return vec![TaskKind::Release];
     }
     let present: Vec<&Name> = volume.copies.keys().filter(|server| state.servers.contains_key(*server)).collect();
     let lacks = volume.moving.is_none() && volume.replication.is_some_and(|wanted| present.len() + 1 < wanted.copies.into());
@@ -136,6 +141,7 @@ impl Task {
                 }
                 TaskKind::Replicate(server) => Box::pin(self.replicate(&volume, server)).await,
                 TaskKind::WatchLease => Box::pin(self.watch_lease(&volume)).await,
+                TaskKind::Release => Box::pin(self.volumes.release(&volume)).await,
             };
             let failure = outcome.err().filter(|_| self.volume_if_needed(&self.cluster.state()).is_some());
             self.set_error(failure.clone());

@@ -94,7 +94,7 @@ fn a_move_ends_with_one_holder_and_all_writes_after_any_fault() {
     let fixed = |server| volume_dir(&lab, server, "data").join("fixed");
     tree::fill(&fixed("s2"));
     fs::write(fixed("s2").join("big"), vec![0xff; 16 << 20]).unwrap();
-    ok(&lab, "volume move data s3 --bwlimit 256K --detach");
+    ok(&lab, "volume move data s3 --skip-binds --bwlimit 256K --detach");
     eventually(TIMEOUT, "files arrive", || !stored_paths(&lab, "s3").is_empty());
     fails(&lab, "volume snapshot data", 4, "is being moved");
     ok(&lab, "volume move data --cancel");
@@ -104,7 +104,7 @@ fn a_move_ends_with_one_holder_and_all_writes_after_any_fault() {
         fs::write(fixed(from).join("big"), vec![filler; 4 << 20]).unwrap();
         let files = tree::describe(&fixed(from));
         move_with_fault(&lab, servers, point);
-        ok(&lab, &format!("volume move data {to}"));
+        ok(&lab, &format!("volume move data {to} --skip-binds"));
         assert_counter_advances(&lab);
         eventually(TIMEOUT, "the source no longer has the volume", || !volume_dir(&lab, from, "data").exists());
         assert!(is_counter_running(&lab, to) && !is_counter_running(&lab, from), "{point:?}");
@@ -122,7 +122,10 @@ fn move_with_fault(lab: &Lab, [from, to]: [&str; 2], (stage, victim): (Stage, Vi
         lab.server_views().iter().all(|view| view.liveness == api::cluster::server::Liveness::Alive)
     });
     let client = lab
-        .command(&words(&format!("volume move data {to} --bwlimit {}", if stage == Stage::Copying { "4M" } else { "1G" })))
+        .command(&words(&format!(
+            "volume move data {to} --skip-binds --bwlimit {}",
+            if stage == Stage::Copying { "4M" } else { "1G" }
+        )))
         .start();
     eventually(TIMEOUT, "the point is reached", || {
         let VolumeDetails { view, progress, .. } = details(lab, "data");

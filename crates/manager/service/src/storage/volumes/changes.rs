@@ -1,7 +1,7 @@
 //! Creates and changes volumes.
 
 use super::{
-    Volumes,
+    Volumes, carried,
     records::{create_order, stage_volume},
     summary_only, volume_ref,
 };
@@ -74,6 +74,7 @@ impl Volumes {
     /// Changes a volume's size, copies or schedule. A volume that was created implicitly by a mount gets a record.
     pub async fn set(&self, actor: &Actor, name: &str, asked: &VolumeSettings, dry_run: bool) -> Result<ChangeSummary> {
         let state = self.state_with_reports().await;
+        carried::check_not_carried(&state, name)?;
         let only_grows = asked.size.is_some() && *asked == VolumeSettings { size: asked.size, ..VolumeSettings::default() };
         if only_grows && !state.volumes.contains_key(name) && plan::quota::slot_volume_size(&state, name).is_some() {
             return Box::pin(self.grow_slot_volume(actor, name, asked, dry_run)).await;

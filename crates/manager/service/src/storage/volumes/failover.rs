@@ -6,7 +6,7 @@
 //! the two, however many managers there are.
 
 use super::{
-    Volumes,
+    Volumes, carried,
     records::{stage_state, volume_key},
     volume_ref,
 };
@@ -136,6 +136,7 @@ impl Volumes {
                 let message = format!("failed over from {holder} to {server}; up to {loss} of writes stay on {holder}");
                 txn.event(volume_ref(member), EventReason::FailedOver, message);
             }
+            carried::stage_left_behind(txn, &now, &group, holder);
             stage_state(txn, &plan::storage::volume::relocated(&now, &group, server, Departure::Lost))
         });
         changed.await.map(Outcome::Done)

@@ -1,5 +1,6 @@
 //! Volumes: their records, snapshots, moves, leases and fail-over, and the shares and pools that shared volumes are in.
 
+mod carried;
 mod changes;
 mod declared;
 mod deletion;
@@ -16,6 +17,7 @@ mod sync;
 mod tests;
 mod tracker;
 
+pub use carried::is_releasable;
 pub(crate) use changes::stage_created;
 pub use declared::stage_declared;
 pub use deletion::Deletion;

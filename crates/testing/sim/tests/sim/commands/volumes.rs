@@ -134,3 +134,85 @@ fn nothing_is_pinned_to_a_server_that_lacks_its_data() {
         assert_eq!(lab.read("app/1", "/own/mark").unwrap(), "own");
     });
 }
+
+/// Adds the job `web` on `s1`, whose two instances share the volume `logs` and have their slot's number in `/state/mark`.
+#[track_caller]
+fn add_marked_job(lab: &Lab) {
+    ok(lab, "volume add logs --server s1");
+    ok(lab, &format!("job add tiny 2 --name web -v logs:/data -v /state {IDLE}"));
+    (1..=2).for_each(|slot| lab.write(&format!("web/{slot}"), "/state/mark", &slot.to_string()));
+    advance(TIMEOUT);
+}
+
+/// Checks that the instances of [`add_marked_job`] run on a server with their marks, and that each has one unregistered volume.
+#[track_caller]
+fn assert_marked_job_on(lab: &Lab, server: &str) {
+    eventually(TIMEOUT, "the instances run with their data", || {
+        lab.instances_on("web", server).len() == 2
+            && (1..=2).all(|slot| lab.read(&format!("web/{slot}"), "/state/mark") == Some(slot.to_string()))
+    });
+    eventually(TIMEOUT, "the anonymous volumes are on that server only, without records", || {
+        let mut all: Vec<api::view::VolumeView> = lab.get(&["volume", "list"]);
+        all.retain(|view| view.name.starts_with("web."));
+        all.len() == 2
+            && all.iter().all(|view| view.record.is_none() && view.server.as_ref().is_some_and(|at| at.as_str() == server))
+    });
+}
+
+#[test]
+fn a_move_carries_the_anonymous_volumes_of_running_and_stopped_instances() {
+    with_tiny(2, |lab| {
+        add_marked_job(lab);
+        let planned = lab.roost(&words("volume move logs s2 --dry-run")).to_string();
+        assert!(planned.contains("volume web.1.state.") && planned.contains("volume web.2.state."), "{planned}");
+        ok(lab, "volume move logs s2");
+        assert_marked_job_on(lab, "s2");
+
+        ok(lab, "job stop web");
+        ok(lab, "volume move logs s1");
+        ok(lab, "job start web");
+        assert_marked_job_on(lab, "s1");
+
+        ok(lab, "job scale web 1");
+        ok(lab, "volume move logs s2");
+        ok(lab, "job scale web 2");
+        assert_marked_job_on(lab, "s2");
+    });
+}
+
+#[test]
+fn an_interrupted_or_cancelled_move_keeps_the_anonymous_volumes() {
+    with_tiny(2, |lab| {
+        add_marked_job(lab);
+        lab.server("s2").power_off();
+        ok(lab, "volume move logs s2 --detach");
+        ok(lab, "volume move logs --cancel");
+        lab.server("s2").power_on();
+        advance(TIMEOUT);
+        assert_marked_job_on(lab, "s1");
+
+        ok(lab, "volume move logs s2 --detach");
+        lab.server("s2").power_off();
+        advance(TIMEOUT);
+        assert_eq!(
+            lab.get::<api::volume::request::VolumeDetails>(&["volume", "show", "logs"]).view.server.unwrap().as_str(),
+            "s1"
+        );
+        lab.server("s2").power_on();
+        advance(TIMEOUT);
+        assert_marked_job_on(lab, "s2");
+    });
+}
+
+#[test]
+fn a_move_that_would_leave_a_host_directory_behind_is_refused() {
+    with_tiny(2, |lab| {
+        let directory = tempfile::tempdir().unwrap();
+        ok(lab, "volume add logs --server s1");
+        ok(lab, &format!("job add tiny 1 --name web -v logs:/data -v {}:/files {IDLE}", directory.path().display()));
+        let instance = lab.container("web/1").id;
+        fails(lab, "volume move logs s2", 4, "--skip-binds");
+        assert_eq!(lab.container("web/1").id, instance);
+        assert!(ok(lab, "volume move logs s2 --skip-binds").stderr.contains("which stays on s1"));
+    });
+}

@@ -2,7 +2,7 @@
 //! volumes.
 
 use super::MoveData;
-use crate::storage::volumes::{Volumes, records::stage_state, snapshots::snapshot_order, volume_ref};
+use crate::storage::volumes::{Volumes, carried::required, records::stage_state, snapshots::snapshot_order, volume_ref};
 use admit::volume::moves;
 use api::{
     ClusterState, Error, Kind, Result,
@@ -118,6 +118,9 @@ impl Attempt<'_> {
             group.iter().flat_map(|name| plan::storage::volume::group(state, name)).find(|name| !group.contains(name))
         {
             return Err(Error::conflict(format!("a new container mounts it together with volume {other}: move it again")));
+        }
+        if let Some(other) = required(state, &group, &self.data.from, to)?.difference(&group).next() {
+            return Err(Error::conflict(format!("an instance that mounts it has the new volume {other}: move it again")));
         }
         if !moves::containers(state, &group).iter().all(|files| self.containers.contains(files)) {
             return Err(retryable(Error::conflict("a new container mounts it, so the move begins again")));

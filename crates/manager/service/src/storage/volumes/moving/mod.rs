@@ -10,7 +10,7 @@ mod procedure;
 pub use procedure::VolumeMove;
 
 use super::{
-    SYSTEM, Volumes,
+    SYSTEM, Volumes, carried,
     records::{stage_matching, stage_state},
     volume_ref,
 };
@@ -32,6 +32,7 @@ use operation::Start;
 use plan::storage::volume::{self as placement, Group};
 use procedure::Step;
 use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 
 /// The stored data of a move's operation.
 #[derive(Clone, Serialize, Deserialize)]
@@ -149,11 +150,28 @@ pub(super) fn stage_move(txn: &mut Transaction, name: &str, asked: &MoveVolume) 
     } else if admission::find_or_new_record(&state, name, txn.now())?.holder.as_ref() == Some(to) {
         txn.note(format!("volume {name} is on {to} already"));
     } else {
-        let (group, next) = (placement::group(&state, name), admission::moves::start(&state, name, asked, txn.now())?);
+        let group = placement::group(&state, name);
+        group.iter().try_for_each(|member| carried::check_not_carried(&state, member))?;
+        let mut next = admission::moves::start(&state, name, asked, txn.now())?;
         txn.note(format!("move volume {name} to {to}"));
         txn.notes(group.iter().filter(|other| *other != name).map(|other| format!("volume {other} moves with it")));
         txn.notes(placement::users(&state, &group).into_iter().map(|owner| format!("{} moves with it", owner.name())));
-        txn.notes(plan::storage::locality::warnings::move_volumes(&state, &group));
+        // An adoption copies nothing, so it starts no move.
+        let started = next.volumes.get(name).and_then(|volume| volume.holder.clone().zip(volume.moving.clone()));
+        if let Some((from, moving)) = started {
+            if !asked.skip_binds {
+                carried::check_no_directories(&state, &group, to)?;
+            }
+            for volume in carried::records(&state, &group, &from, &moving)? {
+                txn.note(format!("volume {} moves with it", volume.name));
+                next.volumes.insert(volume.name.clone(), Arc::new(volume));
+            }
+            for (job, path) in carried::directories(&state, &group) {
+                txn.note(format!("job {job} moves without its data in {path}, which stays on {from}"));
+            }
+        } else {
+            txn.notes(plan::storage::locality::warnings::move_volumes(&state, &group));
+        }
         stage_state(txn, &next)?;
     }
     stage_operation(txn, name).map(drop)
