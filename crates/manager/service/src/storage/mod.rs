@@ -2,5 +2,6 @@
 
 pub mod backups;
 pub mod data_conflicts;
+pub(crate) mod database_volumes;
 pub mod inventory;
 pub mod volumes;

@@ -61,6 +61,7 @@ fn keys(cached: &CachedState, id: ProjectId, step: Step) -> Vec<String> {
             REGISTRY_MANIFESTS,
             STACK_REVISIONS,
             DELETED_JOBS,
+            crate::storage::database_volumes::KEY_PREFIX,
             api::backup::KEY_PREFIX,
             api::stack::directories::KEY_PREFIX,
             api::stack::names::KEY_PREFIX,

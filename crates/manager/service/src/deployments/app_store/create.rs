@@ -10,6 +10,7 @@ use super::{
 use crate::{
     deployments::stacks::{Change, Owner, Purpose, random_alphanumeric},
     images::apps::ProgressSender,
+    storage::database_volumes,
 };
 use api::{
     ClusterState, Error, Result,
@@ -96,7 +97,11 @@ impl<'a> Creation<'a> {
     /// Stores the app's record and creates its containers and managed services, in one commit.
     pub async fn create(&self, obtained: &Obtained) -> Result<()> {
         let (AppStore { cluster, stacks, .. }, actor, state) = (self.apps, self.ctx.actor(), self.apps.cluster.state());
-        let objects = AppObjects::new(&state, &self.wanted.order(&state), obtained)?;
+        let mut objects = AppObjects::new(&state, &self.wanted.order(&state), obtained)?;
+        // A database goes to its newest data, which a promotion may have taken from the server in the app's record.
+        for spec in objects.requested.iter_mut().filter(|spec| objects.managed.databases.contains_key(&spec.name)) {
+            spec.server = database_volumes::server_for_new(&cluster.cached(), &spec.name).or(spec.server.take());
+        }
         let (record, here, options) = (&objects.record, actor.server(&state), StackRequest::default());
         let mut change = Change::new(Owner::App(record), &options, Purpose::Apply);
         let prepared = self.while_connected(Box::pin(async {

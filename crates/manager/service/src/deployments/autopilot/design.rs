@@ -1,8 +1,9 @@
 //! Collects the facts about the cluster, from which Autopilot works out an application's stack.
 
 use super::Autopilot;
+use crate::storage::database_volumes;
 use admit::{Actor, Verb};
-use api::{Name, Result, cluster::server::Liveness, stack::StackObject};
+use api::{Name, Result, cluster::server::Liveness, object::ObjectKind, resource::Kind, stack::StackObject};
 use autopilot::{ClusterFacts, Deployed, Design, DesignRequest};
 
 impl Autopilot {
@@ -16,7 +17,15 @@ impl Autopilot {
     pub(super) fn design_with(&self, name: &Name, request: DesignRequest, facts: ClusterFacts) -> Result<Design> {
         let state = self.cluster.state();
         let find = |image: &str| Some(admit::image::find(&state, &name.project().qualify(image).ok()?).ok()?.config.clone());
-        autopilot::design(&request.into_facts(Name::parse("stack", name.local())?, facts, &find)?)
+        let mut design = autopilot::design(&request.into_facts(Name::parse("stack", name.local())?, facts, &find)?)?;
+        // A new database goes to the newest data of a deleted one with its name.
+        for db in design.objects.iter_mut().filter(|object| object.kind == ObjectKind::Other(Kind::Db)) {
+            let stored = Name::parse("db", &name.project().qualify(&db.name)?)?;
+            if let Some(server) = database_volumes::server_for_new(&self.cluster.cached(), &stored) {
+                db.spec["server"] = server.as_str().into();
+            }
+        }
+        Ok(design)
     }
 
     /// Returns the facts with the names that the project's users know. They include the values of the stack's secrets.

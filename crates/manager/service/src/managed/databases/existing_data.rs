@@ -1,31 +1,112 @@
-//! Checks a new instance against the volumes that an earlier instance of the same name has left.
+//! Checks a new instance or replica against the volumes that an earlier one of the same name has left.
 
+use crate::storage::database_volumes::Leftovers;
 use api::{ClusterState, Error, Name, Result, primitives::name::database_volume, resource::Db, view::SummaryLine};
+use cluster::CachedState;
 
-/// Fails if the data of an earlier instance is only on other servers, so that the new one does not start empty by mistake. Returns
-/// the lines for the summary, which warn if several servers have such data.
-pub fn check_existing_data(state: &ClusterState, name: &Name, db: &Db) -> Result<Vec<SummaryLine>> {
-    let volume = database_volume(name);
-    let unused = admit::volume::views(state).into_iter().filter(|one| one.name == volume && one.used_by.is_empty());
-    check_homes(name, db, &unused.filter_map(|one| one.server).collect::<Vec<_>>())
+/// Fails if a new instance would start empty or with an older copy, or if its replica would replace newer data. A copy is accepted
+/// if the servers with newer data are lost. Returns the lines for the summary. `before` is the spec of an instance that exists.
+pub fn check_existing_data(cached: &CachedState, name: &Name, before: Option<&Db>, db: &Db) -> Result<Vec<SummaryLine>> {
+    let mut lines = if before.is_none() { check_new(name, db, &Leftovers::find(cached, name))? } else { Vec::new() };
+    let added = db.replica.as_ref().filter(|_| before.is_none_or(|before| before.replica != db.replica));
+    lines.extend(added.and_then(|replica| replica_warning(&cached.state, name, replica)));
+    Ok(lines)
 }
 
-fn check_homes(name: &Name, Db { server, engine, .. }: &Db, homes: &[Name]) -> Result<Vec<SummaryLine>> {
+fn replica_warning(state: &ClusterState, name: &Name, replica: &Name) -> Option<SummaryLine> {
     let volume = database_volume(name);
-    if homes.is_empty() {
+    admit::volume::views_named(state, &volume).iter().any(|view| view.server.as_ref() == Some(replica)).then(|| {
+        SummaryLine::warning(format!(
+            "{replica} has earlier data in volume {volume}. The replica starts with a fresh copy, and keeps that data in the \
+             volume under a name that contains \"before\""
+        ))
+    })
+}
+
+fn check_new(name: &Name, db: &Db, left: &Leftovers) -> Result<Vec<SummaryLine>> {
+    let (volume, server) = (database_volume(name), &db.server);
+    if left.servers.is_empty() {
         return Ok(Vec::new());
     }
-    if !homes.contains(server) {
-        let homes = homes.iter().map(Name::as_str).collect::<Vec<_>>().join(",");
-        let error = Error::conflict(format!("the data of an earlier {name} is on {homes}: use that server, or another name"));
-        return Err(error.hint(format!("to delete the data: roost volume delete {volume}")));
+    if !left.servers.contains(server) {
+        return Err(data_elsewhere(name, left));
     }
-    let warnings = homes.iter().filter(|home| *home != server).map(|other| {
-        format!(
-            "{other} has a volume {volume} too. If the last primary ran there, the data on {server} is older: \
-             delete {name}, and add it on {other}"
-        )
+    let newer: Vec<&Name> = left.ranked.iter().take_while(|other| *other != server).collect();
+    if let Some(newest) = newer.iter().find(|other| !left.lost.contains(**other)) {
+        let error = format!("the newest data of an earlier {name} is on {newest}, and {server} has an older copy: use {newest}");
+        let hint = format!("to start from the copy, delete the newest data: roost volume delete {volume} --server {newest}");
+        return Err(Error::conflict(error).hint(hint));
+    }
+    let is_ranked = left.ranked.contains(server);
+    let may_be_newer = |other: &&Name| *other != server && left.servers.contains(*other) && (!is_ranked || newer.contains(other));
+    if let Some(replica) = db.replica.as_ref().filter(may_be_newer) {
+        let error = format!("{replica} may have newer data of an earlier {name} than {server}, and a replica would replace it");
+        let hint = format!("add {name} without a replica, check its data, and then run: roost db replica {name} {replica}");
+        return Err(Error::conflict(error).hint(hint));
+    }
+    let warnings = left.servers.iter().filter(may_be_newer).map(|other| {
+        if newer.contains(&other) {
+            format!("{other} has the newest data of {name}, but does not answer. The copy on {server} may lack the last writes")
+        } else {
+            format!(
+                "{other} has a volume {volume} too. If the last primary ran there, the data on {server} is older: \
+                 delete {name} and its volume on {server}, and add it on {other}"
+            )
+        }
     });
-    let taken_over = format!("{name} takes over the {} data in volume {volume}, if there is any", engine.as_str());
+    let taken_over = format!("{name} takes over the {} data in volume {volume}, if there is any", db.engine.as_str());
     Ok([taken_over.into()].into_iter().chain(warnings.map(SummaryLine::warning)).collect())
+}
+
+/// Returns the error for a new instance on a server that has none of the data.
+fn data_elsewhere(name: &Name, left: &Leftovers) -> Error {
+    let volume = database_volume(name);
+    let all = left.servers.iter().map(Name::as_str).collect::<Vec<_>>().join(",");
+    let home = left.newest().map_or(all.as_str(), Name::as_str);
+    let error = Error::conflict(format!("the data of an earlier {name} is on {home}: use that server, or another name"));
+    let Some(first) = left.newest().or(left.servers.first()) else { return error };
+    if !left.lost.contains(first) {
+        return error.hint(format!("to start empty, delete the data on {all}: roost volume delete {volume} --server {first}"));
+    }
+    let error = error.detail(format!("{first} does not answer"));
+    match left.ranked.iter().chain(&left.servers).find(|other| !left.lost.contains(*other)) {
+        Some(copy) => error.hint(format!("to start from an older copy, use {copy}")),
+        None => error.hint(format!("to give up its data, remove the server: roost server delete {first}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn names(text: &str) -> impl Iterator<Item = Name> {
+        text.split_whitespace().map(|one| one.parse::<Name>().unwrap())
+    }
+
+    /// Returns the number of warnings or the error, if `s1`, `s2` and `s3` have a volume.
+    fn check(ranked: &str, lost: &str, server: &str, replica: Option<&str>) -> std::result::Result<usize, String> {
+        let left =
+            Leftovers { servers: names("s1 s2 s3").collect(), ranked: names(ranked).collect(), lost: names(lost).collect() };
+        let spec = json!({"engine": "mysql", "server": server, "replica": replica, "image": {"name": "a"}, "replication": {}});
+        let (name, db) = ("db".parse::<Name>().unwrap(), api::json::from_value::<Db>(spec).unwrap());
+        check_new(&name, &db, &left).map(|lines| lines.len() - 1).map_err(|error| error.message)
+    }
+
+    #[test]
+    fn only_the_newest_data_that_can_be_reached_is_accepted() {
+        assert_eq!(check("s2 s3", "", "s2", Some("s1")), Ok(0));
+        assert!(check("s2 s3", "", "s3", None).unwrap_err().ends_with("use s2"));
+        assert!(check("s2 s3", "", "s4", None).unwrap_err().contains("is on s2:"));
+        assert_eq!(check("s2 s3", "s2", "s3", None), Ok(1));
+        assert!(check("s2 s3", "s2", "s1", None).unwrap_err().ends_with("use s3"));
+        assert!(check("s2 s3", "s2", "s3", Some("s2")).unwrap_err().contains("a replica would replace it"));
+    }
+
+    #[test]
+    fn without_a_record_no_data_is_replaced() {
+        assert_eq!(check("", "", "s1", Some("s4")), Ok(2));
+        assert!(check("", "", "s1", Some("s2")).unwrap_err().contains("a replica would replace it"));
+        assert!(check("", "", "s4", None).unwrap_err().contains("is on s1,s2,s3:"));
+    }
 }

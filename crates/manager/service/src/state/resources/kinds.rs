@@ -5,7 +5,7 @@ use crate::{
     infrastructure::fleets::admission::check_deletion,
     managed::databases::{check_existing_data, stage_change_operation, stage_upgrade_operation},
     state::records::{self, promotion::Promotion},
-    storage::volumes::shared_storage::stage_delete_volume_records,
+    storage::{database_volumes, volumes::shared_storage::stage_delete_volume_records},
     workloads::jobs::scaling,
 };
 use admit::Actor;
@@ -67,7 +67,11 @@ impl Hooks {
             },
             Kind::Backup => Self { check: |all, actor, one, staged| Box::pin(all.check_backup(actor, one, staged)), ..PLAIN },
             Kind::Config => Self { is_delivered: true, ..PLAIN },
-            Kind::Db => Self { stage: Resources::stage_db, ..MANAGED },
+            Kind::Db => Self {
+                stage: Resources::stage_db,
+                release: |txn, id, _| database_volumes::stage_deleted(txn, &id.name),
+                ..MANAGED
+            },
             Kind::Channel | Kind::Endpoint | Kind::Rule | Kind::Vservice | Kind::Webhook => PLAIN,
             Kind::Fleet => Self {
                 check: |all, _, one, _| Box::pin(all.check_fleet(one)),
@@ -139,10 +143,13 @@ impl Resources {
         if !options.allow_missing {
             admit::backends::check(&state, &self.discovery.current(name.project()), &name, &record.spec)?;
         }
-        if let Some(db) = records::db_spec(&record).filter(|_| prepared.id.stored(&state).is_none()) {
-            // The servers' reports list the volumes.
-            self.cluster.wait_for_reports().await;
-            prepared.notes.extend(check_existing_data(&self.cluster.state(), &name, db)?);
+        if let Some(db) = records::db_spec(&record) {
+            let before = records::stored_db(&state, &name);
+            if before.is_none() {
+                // The servers' reports list the volumes.
+                self.cluster.wait_for_reports().await;
+            }
+            prepared.notes.extend(check_existing_data(&self.cluster.cached(), &name, before, db)?);
         }
         self.managed.check_with_servers(&state, &record).await?;
         prepared.promotion = Promotion::detect(&state, &record);
@@ -155,6 +162,11 @@ impl Resources {
 
     fn stage_db(&self, txn: &mut Transaction, prepared: &Prepared) -> Result<()> {
         let (state, name) = (txn.state(), &prepared.id.name);
+        if let (Spec::Db(db), None) = (&prepared.spec, records::stored_db(&state, name)) {
+            // The database may have been deleted since the request was prepared.
+            check_existing_data(&txn.cached(), name, None, db)?;
+            database_volumes::stage_forget(txn, name)?;
+        }
         self.stage_record(txn, prepared)?;
         stage_upgrade_operation(txn, name, records::stored_db(&state, name))?;
         stage_change_operation(txn, name, records::stored_db(&state, name))

@@ -7,7 +7,7 @@ use super::{
     show::servers,
     summary_only, volume_ref,
 };
-use crate::storage::inventory::inventory;
+use crate::storage::{database_volumes, inventory::inventory};
 use admit::{Actor, volume as admission};
 use api::{
     ClusterState, Error, Name, Result, Timestamp,
@@ -103,6 +103,10 @@ impl Volumes {
     pub(crate) async fn destroy_data(&self, volume: &Volume, places: &[Name]) -> Result<()> {
         for server in places {
             self.call_agent::<()>(server, "destroy", &create_order(volume)).await?;
+            let recorded = database_volumes::key_of_volume(&self.cluster.cached(), &volume.name, server);
+            if let Some(key) = recorded {
+                self.cluster.transact(&Actor::system("volumes"), false, |txn| txn.delete(key.as_str())).await?;
+            }
             if volume.capabilities().shared {
                 continue;
             }

@@ -59,7 +59,7 @@ pub fn check_lifecycle(lab: &Lab, engine: &str) {
     assert!(!logs.to_string().contains("Peer authentication failed"), "{logs}");
     assert!(ok(lab, "deldb db").stderr.contains(&format!("is kept on {home};")));
     let added = ok(lab, &format!("adddb {engine} {home} ann my_shop -n db -p new -a 10.0.0.0/16"));
-    assert!(added.stderr.contains("has a volume db.db too"), "{added}");
+    assert!(added.stderr.contains("db takes over the") && !added.stderr.contains("has a volume db.db too"), "{added}");
     assert_eq!(Login { password: "new", ..ann }.query(lab, "s1", CONTENT_QUERY), before);
 }
 

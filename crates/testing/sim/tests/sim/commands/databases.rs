@@ -1,6 +1,6 @@
 //! Tests what the `db` commands wait for and print, with the stand-in for MariaDB.
 
-use super::harness::{Lab, TIMEOUT, eventually, up, words};
+use super::harness::{Lab, TIMEOUT, eventually, fails, ok, up, words};
 use api::image::ImageRecord;
 use sim::stand_ins::database::{Engine, Instance};
 use std::time::Duration;
@@ -98,5 +98,88 @@ fn a_new_instance_must_not_miss_the_data_of_an_earlier_one() {
         lab.ok(&words("db delete db"));
         assert_says(lab, &ADD.replace("s1", "s2"), 4, "the data of an earlier db is on s1");
         assert_says(lab, ADD, 0, "  db takes over the mysql data in volume db.db");
+    });
+}
+
+/// Returns the command that adds `db` on a server.
+fn add_on(server: &str) -> String {
+    ADD.replace("s1", server)
+}
+
+fn instance_on(lab: &Lab, server: &str) -> Instance {
+    Instance::in_runtime(&lab.server(server).fakes.runtime).unwrap()
+}
+
+/// Deletes a database whose primary on `s2` has a row that its replica on `s1` lacks.
+fn leave_two_volumes(lab: &Lab) {
+    ok(lab, &format!("{} --replica s1", add_on("s2")));
+    instance_on(lab, "s1").disconnect().unwrap();
+    instance_on(lab, "s2").insert("newest").unwrap();
+    ok(lab, "db delete db");
+    eventually(TIMEOUT * 6, "the containers are gone", || lab.pods("s1").is_empty() && lab.pods("s2").is_empty());
+}
+
+#[test]
+fn a_new_instance_gets_the_data_of_the_last_primary() {
+    with_image(3, |lab| {
+        leave_two_volumes(lab);
+        for flags in ["", " --replica s2"] {
+            fails(lab, &format!("{ADD}{flags}"), 4, "the newest data of an earlier db is on s2");
+        }
+        fails(lab, &add_on("s3"), 4, "the data of an earlier db is on s2:");
+        assert_eq!(ok(lab, "db list -q").stdout, "");
+        ok(lab, &add_on("s2"));
+        assert_eq!(instance_on(lab, "s2").data().unwrap().rows, ["newest"]);
+        assert!(lab.cluster.store.keys("deleted/db/").is_empty());
+        let planned = lab.roost(&words("db replica db s1 --dry-run")).assert_code(2);
+        assert!(planned.to_string().contains("s1 has earlier data in volume db.db"), "{planned}");
+    });
+}
+
+#[test]
+fn a_new_instance_follows_a_promotion() {
+    with_image(2, |lab| {
+        for line in [format!("{ADD} --replica s2").as_str(), "db stop db", "db promote db"] {
+            assert_says(lab, line, 0, "");
+        }
+        instance_on(lab, "s2").insert("newest").unwrap();
+        ok(lab, "db delete db");
+        fails(lab, &format!("{ADD} --replica s2"), 4, "the newest data of an earlier db is on s2");
+        assert_says(lab, &format!("{} --replica s1", add_on("s2")), 0, "s1 has earlier data in volume db.db");
+        assert_eq!(instance_on(lab, "s2").data().unwrap().rows, ["newest"]);
+    });
+}
+
+#[test]
+fn the_copy_of_a_replica_is_used_once_the_newest_data_is_deleted() {
+    with_image(2, |lab| {
+        leave_two_volumes(lab);
+        fails(lab, ADD, 4, "roost volume delete db.db --server s2");
+        ok(lab, "volume delete db.db --server s2");
+        assert_eq!(lab.cluster.store.keys("deleted/db/"), ["deleted/db/db/replica/s1"]);
+        assert_says(lab, ADD, 0, "db takes over the mysql data");
+    });
+}
+
+#[test]
+fn the_copy_of_a_replica_is_used_if_the_primarys_server_is_lost() {
+    with_image(2, |lab| {
+        leave_two_volumes(lab);
+        lab.server("s2").power_off();
+        let dry_run = format!("{ADD} --dry-run");
+        eventually(TIMEOUT * 6, "the server is lost", || lab.roost(&words(&dry_run)).code == 2);
+        assert_says(lab, ADD, 0, "s2 has the newest data of db, but does not answer");
+    });
+}
+
+#[test]
+fn autopilot_puts_a_new_instance_on_the_newest_data() {
+    with_image(2, |lab| {
+        lab.import("tiny");
+        ok(lab, "db add mysql s2 app app -n blog-db --image mariadb --replica s1");
+        instance_on(lab, "s2").insert("newest").unwrap();
+        ok(lab, "db delete blog-db");
+        assert_says(lab, "autopilot tiny -n blog --port 80 -y --database mysql --database-image mariadb --backup-to none", 0, "");
+        assert_eq!(instance_on(lab, "s2").data().unwrap().rows, ["newest"]);
     });
 }

@@ -8,10 +8,13 @@ use super::{
     source::{fetch, snapshot_of},
     workload::WorkloadRestore,
 };
-use crate::storage::backups::{
-    BackupContext, instance,
-    session::Session,
-    work::{VolumeOnServer, Work},
+use crate::storage::{
+    backups::{
+        BackupContext, instance,
+        session::Session,
+        work::{VolumeOnServer, Work},
+    },
+    database_volumes,
 };
 use api::{
     Result,
@@ -76,7 +79,11 @@ impl Installer<'_> {
             let storage = self.job.cluster_state().volumes.get(to).map(|record| record.storage.clone());
             session.order::<()>(Order::InstallVolume { from: from.clone(), to: to.clone(), storage }).await?;
             instance::wait_for_state(self.job.cluster(), |state| check::has_volume(state, to, &delivery.server)).await;
-            self.ctx.update(|work| work.restored.installed.extend(work.restored.installing.take())).await?;
+            let installed = self.ctx.transact(|txn, work| {
+                work.restored.installed.extend(work.restored.installing.take());
+                database_volumes::stage_restored(txn, to, &delivery.server)
+            });
+            installed.await?;
         }
         Ok(())
     }
