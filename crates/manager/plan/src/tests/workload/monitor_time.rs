@@ -2,7 +2,7 @@
 
 use super::rollouts::{revisions, run_upgrade, three_servers};
 use crate::tests::simulation::World;
-use api::plan::RolloutState;
+use api::plan::{RolloutState, Wanted};
 
 /// Runs planning passes until the job `web` has a ready instance of this revision, and then runs one more.
 fn plan_until_ready(world: &mut World, revision: u32) {
@@ -48,6 +48,27 @@ fn a_revision_that_fails_during_the_monitor_time_causes_no_downtime() {
         assert_eq!((fewest, revisions(&world, "web")), (3, vec![1; 3]), "{breaks}, {parallel} at a time");
         assert_eq!(world.rollout("web"), Some(RolloutState::RolledBack));
         assert!(most <= 3 + parallel, "{most}");
+    }
+}
+
+#[test]
+fn a_rollback_drains_an_instance_that_may_still_get_requests() {
+    let table = [
+        (3, "port=80", "sick web/1", Wanted::Drain),
+        (3, "port=80", "busy web/1\ntick 40s", Wanted::Drain),
+        (3, "port=80", "fail web/1", Wanted::Stop),
+        (1, "port=80 volume=data", "sick web/1", Wanted::Stop),
+    ];
+    for (count, options, fault, expected) in table {
+        let mut world = three_servers(&format!("job web {count} {options} parallel=1 monitor=10s\nsettle"));
+        world.run(&format!("upgrade web {options} image=flaky"));
+        plan_until_ready(&mut world, 2);
+        world.run(fault).run("look");
+        let wanted = world.plan("web").placements.iter().find(|one| one.revision == 2).map(|one| one.wanted);
+        assert_eq!(wanted, Some(expected), "{options}, {fault}:\n{}", world.show());
+        world.converge();
+        assert_eq!((world.rollout("web"), revisions(&world, "web")), (Some(RolloutState::RolledBack), vec![1; count]));
+        assert_eq!(world.plan("web").placements.len(), count, "{}", world.show());
     }
 }
 

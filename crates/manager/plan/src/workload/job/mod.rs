@@ -307,9 +307,10 @@ impl<'a> Draft<'a> {
     }
 
     /// Stops the instances whose process has exited, and counts them as failures. Also stops the instances of a rolled-back
-    /// revision that are not ready.
+    /// revision that are not ready, after a drain if they may still get requests.
     fn stop_exited(&mut self, view: &ClusterView<'_>) {
         let abandoned = self.abandoned_revision();
+        self.retire_where(view, |draft, one| abandoned == Some(one.revision) && draft.drains_while_failing(view, one));
         let is_kept = |one: &&Placement| self.keeps_ended(view, one);
         let kept: HashSet<_> = self.placements.iter().filter(is_kept).map(|one| one.id).collect();
         let mut failed = Vec::new();

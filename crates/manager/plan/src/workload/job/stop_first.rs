@@ -11,6 +11,7 @@ use crate::{
 use api::{
     Name,
     plan::{Placement, Wanted},
+    report::{Health, Phase},
     spec::NetworkMode,
 };
 use std::collections::HashMap;
@@ -79,6 +80,14 @@ impl Draft<'_> {
     /// outage, as for a database with pooled connections.
     pub(super) fn drains_before_stop(&self, view: &ClusterView<'_>, placement: &Placement) -> bool {
         is_routable(view, placement) && (self.wanted.count() > 1 || has_frontend(view.state, self.spec, &self.plan))
+    }
+
+    /// Whether an instance runs with failing checks and has to be drained. Its checks may have passed a moment ago, so servers may
+    /// still route requests to it. An instance whose replacement waits for its data is not drained.
+    pub(super) fn drains_while_failing(&self, view: &ClusterView<'_>, placement: &Placement) -> bool {
+        let state = view.report(placement).map(|report| (report.phase, report.health));
+        matches!(state, Some((Phase::Running, Health::Unhealthy | Health::Unready)))
+            && (self.spec.update.share_volumes || !self.plan.homes.iter().any(|home| home.slot == placement.slot))
     }
 
     /// Whether the job is replaced one server at a time. Each batch then waits for all other replacements, even in a rollback.
