@@ -61,6 +61,7 @@ fn check(histories: &[History]) -> Vec<Report> {
         if histories.len() == 1 {
             println!("{}", report.transcript);
         }
+        println!("seed {}: {} steps, {} broken rules", history.seed, report.steps.len(), report.violations.len());
         Report { transcript: String::new(), ..report }
     });
     println!("{}", coverage::summary(&reports));
