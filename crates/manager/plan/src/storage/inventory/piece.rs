@@ -68,7 +68,7 @@ pub enum Tie {
 pub enum Cover {
     /// The command is a prune, which covers only data without an owner.
     Prune,
-    /// The command names the data.
+    /// The user has given the name of the volume or container that the command deletes.
     Name,
     /// The command deletes a stack, an app, a claim or a project together with its data.
     Owner,

@@ -15,7 +15,8 @@ impl<'a, T> Basis<'a, T> {
         if matches!(purpose, Purpose::Apply) { Self::Files(declared) } else { Self::Revision }
     }
 
-    /// Whether nobody asks for a value now. `is_same` compares it with the last declaration.
+    /// Whether a value only repeats an earlier request, because it comes from an old revision or the files have not changed it.
+    /// `is_same` compares it with what the files last declared.
     pub fn is_stale(&self, is_same: impl FnOnce(&T) -> bool) -> bool {
         match self {
             Self::Revision => true,

@@ -118,7 +118,7 @@ impl Scope {
         let state = job.cluster_state();
         let advice = Advice { state: &state, repository: &job.spec.to, snapshots: &source.snapshots, point: &source.point };
         let mut all = Vec::from_iter(source.warning.clone());
-        // The commands for newer points replace whole objects, which a user who wants one file must not be told to do.
+        // A restore of one path gets no advice about newer points, because the suggested commands replace whole objects.
         if asked.path.is_none() {
             let saved = |name: &Name| job.backups.find(&state, name).ok().and_then(|other| other.status().saved);
             all.extend(advice.for_object(&source.subject, &volumes, &saved));
