@@ -334,6 +334,20 @@ fn jobs_are_scaled_by_number_or_difference() {
 }
 
 #[test]
+fn a_rollback_has_no_guard_and_the_next_upgrade_has_it_again() {
+    let (state, mut spec) = cluster_with_job();
+    spec.update.guard = Some(api::spec::Guard { time: api::Span::seconds(300), share: 10 });
+    let change = UpgradeRequest { env: [("V".to_owned(), "2".to_owned())].into(), ..UpgradeRequest::default() };
+    let upgraded = job::upgrade(&state, &spec, &change, NOW).unwrap();
+    for monitor in [None, Some(api::Span::seconds(5))] {
+        let request = UpgradeRequest { rollback: Some(0), monitor, ..UpgradeRequest::default() };
+        let back = job::upgrade(&state, &upgraded, &request, NOW).unwrap();
+        assert_eq!((back.guard(), back.monitor_time()), (None, monitor.unwrap_or_default()));
+        assert_eq!(job::upgrade(&state, &back, &change, NOW).unwrap().guard(), spec.update.guard);
+    }
+}
+
+#[test]
 fn upgrades_keep_a_bounded_history_and_rollbacks_find_it() {
     let (state, mut spec) = cluster_with_job();
     let env = |value: &str| UpgradeRequest { env: [("V".to_owned(), value.to_owned())].into(), ..UpgradeRequest::default() };

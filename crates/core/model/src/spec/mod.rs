@@ -236,6 +236,9 @@ pub struct JobSpec {
     /// Whether the newest revision is rolled out without a monitor time, because its template has run before.
     #[serde(default, skip_serializing_if = "is_default")]
     pub unmonitored: bool,
+    /// Whether the newest revision is rolled out without its guard, because it is a rollback.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub unguarded: bool,
     /// The guard's verdict against the newest revision. The planner then rolls its upgrade back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub guard_failure: Option<GuardFailure>,
@@ -272,6 +275,7 @@ impl JobSpec {
             stopped: false,
             paused: false,
             unmonitored: false,
+            unguarded: false,
             guard_failure: None,
             failed_settings: None,
             created,

@@ -143,7 +143,7 @@ impl JobSpec {
 
     /// Returns the guard of the newest revision's rollout. A return to a template that has run before has none.
     pub fn guard(&self) -> Option<super::Guard> {
-        self.update.guard.filter(|_| !self.unmonitored)
+        self.update.guard.filter(|_| !self.unmonitored && !self.unguarded)
     }
 
     /// Moves the newest revision to the history, and makes `revision` with `template` the newest. That number may be one from the
@@ -153,6 +153,7 @@ impl JobSpec {
         let former = std::mem::replace(&mut self.template, template);
         self.history.retain(|past| past.revision != revision);
         self.history.push(JobRevision { revision: self.revision, template: former, until: now, failed: has_failed, settings });
-        (self.revision, self.paused, self.unmonitored, self.guard_failure) = (revision, false, false, None);
+        (self.revision, self.paused, self.guard_failure) = (revision, false, None);
+        (self.unmonitored, self.unguarded) = (false, false);
     }
 }

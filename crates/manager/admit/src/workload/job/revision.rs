@@ -43,7 +43,7 @@ pub fn upgrade(state: &ClusterState, spec: &JobSpec, request: &UpgradeRequest, n
     settings.update.monitor = request.monitor.or(request.rollback.map(|_| Span(0)));
     let follow = plan::workload::follow_tag::after_upgrade(state, spec, &template, request.rollback.is_some());
     let next = NextRevision { number: spec.next_revision(), template, settings };
-    let fresh = JobSpec { follow, ..revised(state, spec, next, now) };
+    let fresh = JobSpec { follow, unguarded: request.rollback.is_some(), ..revised(state, spec, next, now) };
     check_changed(state, &current, &fresh)?;
     plan::storage::locality::check_upgrade(state, &fresh, &current)?;
     if request.rollback.is_none() && fresh.placement.avoid != current.placement.avoid {
