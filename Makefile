@@ -70,6 +70,7 @@ packages: ## Install the missing packages from packages.txt
 # A test installs what it lacks. Doing that beforehand keeps the downloads out of the tests' time limits.
 tools: packages ## Install the emulator, Helm, a Python image and the npm packages that tests use, into the user's cache
 	@.ci/cached npm browser >/dev/null
+	@.ci/cached npm vite >/dev/null
 	@.ci/cached vm >/dev/null
 	@.ci/cached python-image >/dev/null
 	@$(if $(HAS_HELM),.ci/kubernetes/tools helm >/dev/null)

@@ -11,7 +11,7 @@ const TAG_LENGTH: usize = 12;
 
 /// Pairs of a recipe's digest and the tag of a released recipe that builds the same image. Stored specs name the released tag, so
 /// it stays when only the way of building changes.
-const RELEASED_TAGS: [(&str, &str); 1] = [("2281c6a36846", "ad820a451e21")];
+const RELEASED_TAGS: [(&str, &str); 0] = [];
 
 /// The mounts of a step that runs apt. They keep package lists and archives for later builds.
 const APT_CACHES: &str = "--mount=type=cache,id=apt-lists,target=/var/lib/apt/lists,sharing=locked \
@@ -220,7 +220,7 @@ mod tests {
             ("haproxy", "da79c19e0fba"),
             ("keepalived", "5738e21d317b"),
             ("mariadb", "5a80206bdf39"),
-            ("nginx", "ad820a451e21"),
+            ("nginx", "f04410ee3abe"),
             ("postgresql", "efb6dd953031"),
         ] {
             assert_eq!(catalogue.get(app).unwrap().packages.as_ref().unwrap().image(app), format!("app/{app}:{tag}"));

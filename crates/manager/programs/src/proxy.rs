@@ -20,6 +20,8 @@ pub struct Member {
     pub counted_for: Option<Name>,
     /// The counters of this member's responses, while a guard tries a new revision.
     pub trial: Option<TrialCounters>,
+    /// The version that this instance runs, while its job is being deployed behind a site.
+    pub version: Option<Version>,
 }
 
 /// What a member of a backend stands for.
@@ -31,12 +33,14 @@ pub enum Role {
     Holder,
     /// A job's holder, for use when all other members have failed.
     Backup,
+    /// An instance of a version that gets no more requests, except for the assets of the pages that it has served.
+    Former,
 }
 
 impl Member {
     /// Creates a direct member without a label.
     pub const fn new(target: String, weight: u8) -> Self {
-        Self { target, label: None, weight, vacant: false, role: Role::Direct, counted_for: None, trial: None }
+        Self { target, label: None, weight, vacant: false, role: Role::Direct, counted_for: None, trial: None, version: None }
     }
 
     /// Returns the member's socket address, or `None` if the member is a host name.
@@ -64,6 +68,25 @@ pub struct TrialCounters {
     pub responses: Name,
     /// The counter of the responses with a status from 500.
     pub errors: Name,
+}
+
+/// One revision of a job in one deployment, as a visitor's cookie names it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Version {
+    /// A hash of the job's name. Each job has its own cookie, because the paths of a site may lead to several.
+    pub job: u64,
+    /// A hash of the deployment and the revision, so that a cookie from an earlier deployment has no effect.
+    pub id: u64,
+}
+
+impl Version {
+    pub fn cookie_name(self) -> String {
+        format!("roost_{:016x}", self.job)
+    }
+
+    pub fn cookie_value(self) -> String {
+        format!("{:016x}", self.id)
+    }
 }
 
 /// The current HTTPS state of a host name.

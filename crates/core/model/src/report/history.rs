@@ -9,8 +9,8 @@ pub const PATH: &str = "/v1/history";
 /// The file in a web server's container that gets a line for each response. The line has the site's stored name, the status, the
 /// seconds of the whole request, and the seconds until each tried backend sent its headers.
 pub const RESPONSE_LOG: &str = "/dev/shm/responses";
-/// The generated file that only a web server's container has.
-pub const ROUTER_FILE: &str = "router.conf";
+/// The generated file that only a web server's container has. Its name stays, because agents of release 0.2.0 look for it.
+pub const WEBSERVER_FILE: &str = "router.conf";
 /// The key of a row without values, which shows that a web server's responses were being counted.
 pub const SITES_COUNTED: &str = "sites";
 

@@ -10,6 +10,7 @@ use api::{
     assignment::{ProjectedText, holders::SECTION},
     report::SectionReport,
     resource::{Autoscaler, Kind, Record, Spec},
+    spec::Guard,
 };
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -70,24 +71,61 @@ fn the_holder_replaces_the_instances_of_a_sleeping_job() {
     for script in ["scale web 1", "scale web 0", "stop web"] {
         run(world, script);
         let haproxy = lines(world, "lb/haproxy.cfg", &[" weight "]);
-        let nginx = lines(world, "ws/routes.conf", &[" weight=", "counter", "return 503"]);
+        let nginx = lines(world, "ws/backends.table", &[""]);
         text += &format!("# {script}\n{haproxy}\n\n{nginx}\n\n");
     }
     insta::assert_snapshot!(text);
 }
 
 #[test]
-fn instances_that_come_and_go_change_only_the_routes_of_a_web_server() {
+fn instances_that_come_and_go_change_only_the_table_of_a_web_server() {
     let world = &mut cluster();
     set_sites(world, &json!({"a.example": {"backend": "job:web", "paths": {"/api": "api:80"}}}));
-    let front = lines(world, "ws/nginx.conf", &[""]);
+    let front = lines(world, "ws/lua.conf", &[""]);
     set_rule(world, "web", SLEEPS);
     let mut routes = std::collections::BTreeSet::new();
     for script in ["scale web 1", "scale web 3", "scale web 0", "stop api", "stop web"] {
         run(world, script);
-        assert_eq!(lines(world, "ws/nginx.conf", &[""]), front, "{script}");
-        assert!(routes.insert(lines(world, "ws/routes.conf", &[""])), "{script}");
+        assert_eq!(lines(world, "ws/lua.conf", &[""]), front, "{script}");
+        assert!(routes.insert(lines(world, "ws/backends.table", &[""])), "{script}");
     }
+}
+
+/// Upgrades `web` behind a site. Returns the table and the configuration without Lua after each step.
+fn files_during_upgrade(guard: Option<Guard>) -> Vec<(String, String)> {
+    let world = &mut cluster();
+    set_sites(world, &json!({"a.example": {"backend": "job:web"}}));
+    let front = lines(world, "ws/lua.conf", &[""]);
+    world.change("web", |job| job.update.guard = guard);
+    world.run("upgrade web image=web:2");
+    let mut all = Vec::new();
+    for _ in 0..60 {
+        world.run("look\ntick 1s");
+        crate::expand(&mut world.state);
+        assert_eq!(lines(world, "ws/lua.conf", &[""]), front);
+        all.push((lines(world, "ws/backends.table", &[""]), lines(world, "ws/plain.conf", &[""])));
+    }
+    all
+}
+
+#[test]
+fn a_replaced_version_serves_assets_and_the_cookie_lasts_for_the_deployment() {
+    let all = files_during_upgrade(None);
+    let (first, last) = (&all[0], &all[all.len() - 1]);
+    assert!(first.0.contains(" roost_") && !first.0.contains(",former,"), "{}", first.0);
+    let (table, plain) = all.iter().find(|(table, _)| table.contains(",former,")).unwrap();
+    assert_eq!(table.matches(",direct,").count(), 1);
+    assert!(plain.contains(" backup;") && plain.contains(" http_404;") && plain.contains("(?=.*text/html)"), "{plain}");
+    assert!(!last.0.contains("roost_") && !last.1.contains("Set-Cookie"), "{}", last.0);
+}
+
+#[test]
+fn a_trial_counts_both_versions_and_ties_every_visitor_to_one() {
+    let all = files_during_upgrade(Some(Guard { time: Span::seconds(20), share: 10 }));
+    let (table, plain) = all.iter().find(|(table, _)| table.contains("requests.guard-")).unwrap();
+    assert!(table.contains(",255,direct,") && table.contains(",29,direct,"), "{table}");
+    assert_eq!(plain.matches("SameSite=Lax").count(), 2, "{plain}");
+    assert!(!plain.contains("text/html") && plain.contains("log_format counter"), "{plain}");
 }
 
 #[test]

@@ -31,6 +31,8 @@ const DNS_DELAY: Span = Span::millis(1_250);
 /// change up to 2 s late, because it pauses for that long after each change. Nginx rounds the age of a DNS answer to whole
 /// seconds, so it also keeps an answer for up to 2 s.
 const WATCHER_DELAY: Span = Span::seconds(3);
+/// The time for which a site's visitors may still fetch the scripts and styles of a page that a replaced version has served.
+const ASSETS_DELAY: Span = Span::seconds(3);
 
 /// The draining instances of one job that must stop receiving traffic, and how long to wait for that.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,6 +72,8 @@ pub fn withdrawals(state: &ClusterState, known: &BTreeSet<InstanceId>) -> Vec<Wi
             Span::default()
         } else if has_watchers(state, spec) {
             WATCHER_DELAY
+        } else if draining.iter().any(|one| is_replaced_version(plan, one)) && has_site(state, &spec.name) {
+            ASSETS_DELAY
         } else {
             DNS_DELAY
         };
@@ -82,6 +86,17 @@ pub fn withdrawals(state: &ClusterState, known: &BTreeSet<InstanceId>) -> Vec<Wi
         })
     };
     by_job.into_iter().filter_map(of_job).collect()
+}
+
+/// Whether no instance that is meant to run has the revision of this one.
+fn is_replaced_version(plan: &JobPlan, draining: &Placement) -> bool {
+    !plan.placements.iter().any(|one| one.wanted == Wanted::Run && one.revision == draining.revision)
+}
+
+/// Whether a site's backend names the job.
+fn has_site(state: &ClusterState, job: &Name) -> bool {
+    let mut all = state.records.of_kind(Kind::Webserver).flat_map(|record| backends::record_backends(record));
+    all.any(|backend| backends::named_workload(state, &backend) == Some(job))
 }
 
 fn address_of(state: &ClusterState, spec: &JobSpec, placement: &Placement) -> Option<Ipv4Addr> {

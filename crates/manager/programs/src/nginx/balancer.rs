@@ -10,7 +10,12 @@ use api::resource::{Lb, Site};
 /// Generates the files of an Nginx load balancer: its configuration, certificates and control script.
 pub fn config_dir(spec: &Lb, https: Https<'_>, pool: &[Member]) -> ConfigDir {
     let route = |path: Option<&str>| {
-        Route::Pool(Pool { members: pool.to_vec(), scheme: spec.scheme(), path: path.map(str::to_owned), is_routed: false })
+        Route::Pool(Pool {
+            members: pool.to_vec(),
+            scheme: spec.scheme(),
+            path: path.map(str::to_owned),
+            follows_instances: false,
+        })
     };
     let stripped = spec.strip_prefix.as_deref().map(|prefix| (prefix, route(Some("/"))));
     // Requests below the stripped prefix go to the same backends as all others, so they need the same TLS options.
@@ -23,6 +28,7 @@ pub fn config_dir(spec: &Lb, https: Https<'_>, pool: &[Member]) -> ConfigDir {
         https_port: https_port_suffix(&spec.publish),
         plain_http2: spec.scheme().is_grpc() && https.tls.is_none() && spec.acme.is_none(),
         any_name: true,
+        uses_table: false,
         trusted_proxies: &[],
         mode: Some(spec.mode()).filter(|mode| *mode != "default"),
         workers: spec.workers,

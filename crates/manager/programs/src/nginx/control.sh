@@ -2,10 +2,27 @@
 # Drives Nginx in a web server or load balancer.
 set -eu
 
-# The store's image has a module that discards 1xx responses of backends. Other images run without it.
-module=/usr/lib/nginx/modules/ngx_http_skip_interim_module.so
-[ -f "$module" ] || module=
-directives="daemon off;${module:+ load_module $module;}"
+modules=/usr/lib/nginx/modules
+# The table of backends that the workers read. It exists only in a web server that was started with Lua. Release 0.2.0 also removes all
+# files that are named route* when it starts a container.
+table=/dev/shm/routes.table
+
+# Prints the directives that load the modules. The store's image has one that discards 1xx responses of backends.
+load_modules() {
+    [ ! -f $table ] || printf 'load_module %s; ' $modules/ndk_http_module.so $modules/ngx_http_lua_module.so
+    [ ! -f $modules/ngx_http_skip_interim_module.so ] || printf 'load_module %s;' $modules/ngx_http_skip_interim_module.so
+}
+
+has_lua() {
+    [ -f $modules/ndk_http_module.so ] && [ -f $modules/ngx_http_lua_module.so ] && [ -f /usr/share/lua/5.1/ngx/balancer.lua ]
+}
+
+# Writes the file from which a web server's nginx.conf loads the sites.
+choose_sites() {
+    [ ! -f /dev/shm/routes.sites ] || return 0
+    if [ -f $table ]; then echo 'include lua.conf;'; else echo 'include plain.conf;'; fi > /dev/shm/routes.sites.$$
+    mv /dev/shm/routes.sites.$$ /dev/shm/routes.sites
+}
 
 # Prints those of these processes that are workers and accept connections. One that is shutting down has a longer title.
 accepting() {
@@ -22,50 +39,52 @@ workers() {
     accepting $(grep -ls "^PPid:[[:space:]]*$1\$" /proc/[0-9]*/status | sed 's,/status$,,')
 }
 
-# Waits up to ten seconds for the workers of a master process that is still starting. The arguments are a command that prints its id.
+# Waits up to ten seconds for the workers of a master process that is still starting.
 await_workers() {
     tries=500
-    until [ -n "$(workers "$("$@")")" ]; do
+    until [ -n "$(workers 1)" ]; do
         [ $((tries -= 1)) -gt 0 ]
         sleep 0.02
     done
 }
 
-# Makes a master process load its configuration, and waits until its old workers accept no more connections.
+# Makes the master process load its configuration, and waits until its old workers accept no more connections.
 reload() {
-    old=$(workers "$1")
+    old=$(workers 1)
     [ -n "$old" ]
-    kill -HUP "$1"
+    kill -HUP 1
     while [ -n "$(accepting $old)" ]; do sleep 0.02; done
 }
 
-# Prints a checksum of the files that the front reads.
-front_checksum() {
+# Prints a checksum of the files that Nginx reads only at a reload.
+config_checksum() {
     set --
     for file in /etc/roost/*; do
-        case ${file##*/} in control | router.conf | routes.conf) ;; *) set -- "$@" "$file" ;; esac
+        case ${file##*/} in
+        control | backends.table) ;;
+        plain.conf) [ -f $table ] || set -- "$@" "$file" ;;
+        *) set -- "$@" "$file" ;;
+        esac
     done
     sha256sum "$@" | sha256sum
 }
 
-router_pid() {
-    cat /dev/shm/router.pid 2> /dev/null || echo none
+# Makes the workers use the table on standard input from their next request on.
+publish_table() {
+    cat > $table.next
+    # The counters belong to root, because the kernel may refuse to let the master process open a worker's file.
+    counters=$(tr ' ,' '\n\n' < $table.next | grep '^/dev/shm/requests\.' | sort -u)
+    [ -z "$counters" ] || { touch $counters && chmod 666 $counters; }
+    version=$(cat /dev/shm/routes.version 2> /dev/null || echo 0)
+    chmod 644 $table.next
+    mv $table.next $table
+    # The workers have mapped this file, so it is overwritten in place.
+    printf %8d $((($version + 1) % 100000000)) 1<> /dev/shm/routes.version
 }
 
-# Prints the new routes, and the old ones that they lack. The front uses those until it has reloaded. One with a CA is left out,
-# because that file may be gone.
-merged_routes() {
-    { cat /etc/roost/routes.conf; grep -sv ssl_trusted_certificate /dev/shm/routes.conf || true; } | awk '!seen[$1 $2 $3 $4]++'
-}
-
-# Makes the router load the routes on standard input.
-load_routes() {
-    cat > /dev/shm/routes.next
-    mv /dev/shm/routes.next /dev/shm/routes.conf
-    await_workers router_pid
-    reload "$(router_pid)"
+remove_old_counters() {
     for counter in /dev/shm/requests.guard-????????????????-???-???; do
-        grep -qF "$counter" /dev/shm/routes.conf || rm -f "$counter"
+        grep -sqF "$counter" /etc/roost/backends.table || rm -f "$counter"
     done
 }
 
@@ -97,58 +116,45 @@ start)
     rm -f /dev/shm/relay.* /dev/shm/route* /dev/shm/inline.conf
     join_group
     steady
-    front_checksum > /dev/shm/front.checksum
-    if [ -f /etc/roost/routes.conf ]; then
-        cat /etc/roost/routes.conf > /dev/shm/routes.conf
-        : > /dev/shm/router.started
-        /etc/roost/control router < /dev/null &
+    mkdir -p /dev/shm/empty
+    if [ -f /etc/roost/backends.table ]; then
+        if has_lua; then publish_table < /etc/roost/backends.table; fi
         while sleep 10; do limit_responses; done < /dev/null &
-        await_workers router_pid
     fi
-    exec nginx -c /etc/roost/nginx.conf -g "$directives"
-    ;;
-router)
-    # The container ends only with the front, so this loop restarts the router. It first ends the workers of a killed one.
-    while :; do
-        rm -f /dev/shm/route.* /dev/shm/router.pid
-        setsid nginx -c /etc/roost/router.conf -g "$directives" &
-        wait $! || true
-        kill -KILL "-$!" 2> /dev/null || true
-        sleep 0.1
-    done
+    choose_sites
+    config_checksum > /dev/shm/front.checksum
+    exec nginx -c /etc/roost/nginx.conf -g "daemon off; $(load_modules)"
     ;;
 check)
     trial=/dev/shm/trial.$$
     trap 'rm -rf "$trial"' EXIT
     (umask 077 && mkdir -p "$trial")
     tar -xmf - -C "$trial"
-    sed -i '/^include .dev.shm.inline/d' "$trial/nginx.conf"
-    nginx -t -q -e /dev/null -c "$trial/nginx.conf" || exit 78
-    if [ -s "$trial/routes.conf" ]; then
-        sed "s,/dev/shm/routes.conf,$trial/routes.conf,; s,/dev/shm/router.pid,$trial/pid," "$trial/router.conf" > "$trial/tried.conf"
-        nginx -t -q -e /dev/null -c "$trial/tried.conf" || exit 78
-    fi
+    choose_sites
+    nginx -t -q -e /dev/null -c "$trial/nginx.conf" -g "$(load_modules)" || exit 78
     ;;
 apply)
-    await_workers echo 1
-    checksum=$(front_checksum)
-    if [ -e /dev/shm/router.started ] && [ "$checksum" = "$(cat /dev/shm/front.checksum 2> /dev/null)" ]; then
-        load_routes < /etc/roost/routes.conf
-        exit
-    elif [ -e /dev/shm/router.started ]; then
-        merged_routes | load_routes
-    elif [ -f /etc/roost/routes.conf ]; then
-        # A process that this command starts would end with it, so a container without a router gets one at its next start.
-        { echo "log_format counter '';"; sed 's,location / {,include pass.conf; &,' /etc/roost/routes.conf; } > /dev/shm/inline.conf
+    await_workers
+    choose_sites
+    checksum=$(config_checksum)
+    if [ "$checksum" != "$(cat /dev/shm/front.checksum 2> /dev/null)" ]; then
+        # The old workers need their routes until the reload.
+        if [ -f $table ]; then
+            merged=$(awk '!seen[$1]++' /etc/roost/backends.table $table)
+            printf '%s\n' "$merged" | publish_table
+        fi
+        # Old workers close idle connections, and a client that sends just then loses its request. While this directory is missing, every
+        # answer asks the client to close the connection itself. Workers notice that within a hundredth of a second.
+        trap steady EXIT
+        rm -rf /dev/shm/steady /dev/shm/front.checksum
+        sleep 0.01
+        reload
+        # Nginx may have read newer files than those of the checksum.
+        [ "$checksum" != "$(config_checksum)" ] || echo "$checksum" > /dev/shm/front.checksum
+    elif [ -f $table ]; then
+        publish_table < /etc/roost/backends.table
     fi
-    # Old workers close idle connections, and a client that sends just then loses its request. While this directory is missing, every
-    # answer asks the client to close the connection itself. Workers notice that within a hundredth of a second.
-    trap steady EXIT
-    rm -rf /dev/shm/steady /dev/shm/front.checksum
-    sleep 0.01
-    reload 1
-    # Nginx may have read newer files than those of the checksum.
-    [ "$checksum" != "$(front_checksum)" ] || echo "$checksum" > /dev/shm/front.checksum
+    remove_old_counters
     ;;
 status)
     # Established connections whose local port is one that Nginx listens on.

@@ -4,7 +4,7 @@
 //! writes a complete set.
 
 use super::trusted_proxies::TrustedProxies;
-use api::resource::frontend::proxy::{CONNECT_TIMEOUT, HeaderRules, HttpOptions, IDLE_TIMEOUT, IDLE_TIMEOUT_MAX, canonical};
+use api::resource::frontend::proxy::{CONNECT_TIMEOUT, HeaderRules, HttpOptions, IDLE_TIMEOUT, canonical};
 
 /// Headers that are removed from requests, because applications trust them and a client could forge them. Their spellings with
 /// underscores are removed too.
@@ -78,13 +78,6 @@ pub fn timeouts(options: &HttpOptions) -> String {
     let idle = ["client_body", "send", "proxy_read", "proxy_send", "grpc_read", "grpc_send"].map(|name| (name, idle));
     let connect = ["proxy_connect", "grpc_connect"].map(|name| (name, connect));
     idle.iter().chain(&connect).map(|(name, millis)| format!("{name}_timeout {millis}ms;\n")).collect()
-}
-
-/// Generates the timeouts of a route that passes through the router. The router times the backend, and may then try another one.
-pub fn timeouts_before_router(options: &HttpOptions, module: Module) -> String {
-    let client = options.idle_timeout.map(|idle| format!("client_body_timeout {0}ms;\nsend_timeout {0}ms;\n", idle.0));
-    let (module, longest) = (module.directive_prefix(), IDLE_TIMEOUT_MAX.0);
-    client.unwrap_or_default() + &format!("{module}_read_timeout {longest}ms;\n{module}_send_timeout {longest}ms;\n")
 }
 
 /// Quotes user input as a single Nginx argument. Nginx has no escape for the dollar sign, so `common.conf` defines a variable

@@ -1,18 +1,23 @@
 //! Generates the Nginx `location` blocks of a host: one for each path, with its backend or redirect.
 
 use super::{
-    Host, Route, block, fingerprint,
+    Host, Pool, Route, block, fingerprint,
     headers::{self, Module},
-    permanent_redirect,
-    router::Entrance,
-    sign_in,
+    permanent_redirect, sign_in,
+    table::{self, TableRoute},
     trusted_proxies::TrustedProxies,
     upstream::Upstream,
+    versions::Versions,
 };
 use api::resource::{
     frontend::proxy::HttpOptions,
     webserver::{EXACT, target_path},
 };
+
+/// The location of assets: the files of a page whose names build tools derive from their content.
+const ASSETS: &str = r"location ~* \.(?:m?js|css|wasm|woff2?)$";
+/// The directive that asks another backend for an asset that one does not have.
+const RETRY_MISSING: &str = "proxy_next_upstream error timeout http_404;\n";
 
 /// A rewrite of the request path that replaces `prefix` with `base`. Neither ends with a slash, and either may be empty.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -64,52 +69,102 @@ fn escaped(path: &str) -> String {
     path.replace('.', "[.]")
 }
 
-/// Generates all `location` blocks of a host. `inherited` is the set of trusted proxies that the header directives in the
-/// enclosing `http` block assume, and `logs` are that block's `access_log` directives.
-pub fn all(host: &Host<'_>, trust: &TrustedProxies, inherited: &TrustedProxies, logs: &str) -> String {
+/// What the locations of a host need to know of the `http` block.
+pub struct Enclosing<'a> {
+    /// The trusted proxies that its header directives assume.
+    pub trust: &'a TrustedProxies,
+    /// Its `access_log` directives.
+    pub logs: &'a str,
+    /// Whether it has the table of backends.
+    pub uses_table: bool,
+}
+
+/// Generates all `location` blocks of a host.
+pub fn all(host: &Host<'_>, trust: &TrustedProxies, enclosing: &Enclosing<'_>) -> String {
     let mut text = String::new();
     if host.routes.iter().all(|(path, _)| !path.is_empty()) {
         text += &block("location /", "return 404;\n");
     }
     for (path, route) in &host.routes {
         let options = host.options(path);
-        let answer = match route {
-            Route::Redirect(target) => redirect(host, path, target),
-            Route::Pool(pool) if pool.members.is_empty() && !pool.is_routed => "return 503;\n".to_owned(),
+        let (body, assets) = match route {
+            Route::Redirect(target) => (settings(&options, None) + &redirect(host, path, target), String::new()),
             Route::Pool(pool) => {
-                let (upstream, rewrite) = (Upstream::new(pool, &options, host.name), Rewrite::for_route(path, route));
-                let prefix = rewrite.map(|rewrite| rewrite.prefix).filter(|prefix| !prefix.is_empty());
-                let is_inherited = pool.module() == Module::Proxy
-                    && trust == inherited
-                    && options.request_headers.is_empty()
-                    && prefix.is_none();
-                let own = (!is_inherited).then(|| headers::request(pool.module(), trust, &options.request_headers, prefix));
-                // A block with an `access_log` of its own inherits none.
-                let counters = if pool.is_routed { String::new() } else { upstream.counters() };
-                let log = if counters.is_empty() { "" } else { logs };
-                let user = if host.requires_sign_in() { sign_in::user_header(pool.module()) } else { String::new() };
-                let to = |uri: &str| if pool.is_routed { Entrance::new(host, path, pool).pass(uri) } else { upstream.pass(uri) };
-                let forward = match &pool.path {
-                    Some(target) if path.starts_with(EXACT) => to(&format!("{target}$is_args$args")),
-                    _ => pass(&to, rewrite, trust),
-                };
-                own.unwrap_or_default() + &user + log + &counters + &forward
+                let in_table = (enclosing.uses_table && pool.follows_instances).then(|| TableRoute::new(host, path, pool));
+                text.extend(in_table.iter().map(|own| own.unavailable(&settings(&options, None))));
+                let rewrite = Rewrite::for_route(path, route);
+                Proxied { host, path, pool, options: &options, rewrite, trust, in_table }.directives(enclosing)
             }
         };
-        let body = settings(&options, route) + &answer;
-        text.extend(matchers(host, path, route).iter().map(|matcher| block(&format!("location {matcher}"), &body)));
+        for matcher in matchers(host, path, route) {
+            let nested = if matcher.starts_with(EXACT) { "" } else { assets.as_str() };
+            text += &block(&format!("location {matcher}"), &format!("{body}{nested}"));
+        }
     }
     text
 }
 
-/// The directives for the options that differ from those of the `http` block.
-fn settings(options: &HttpOptions, route: &Route) -> String {
-    let timeouts = match route {
-        Route::Pool(pool) if pool.is_routed => Some(headers::timeouts_before_router(options, pool.module())),
-        _ => (options.idle_timeout.is_some() || options.connect_timeout.is_some()).then(|| headers::timeouts(options)),
-    };
-    let response = (!options.response_headers.is_empty()).then(|| headers::response(&options.response_headers));
-    timeouts.into_iter().chain(response).collect()
+/// A path whose requests go to a pool.
+struct Proxied<'a> {
+    host: &'a Host<'a>,
+    path: &'a str,
+    pool: &'a Pool,
+    options: &'a HttpOptions,
+    rewrite: Option<Rewrite<'a>>,
+    trust: &'a TrustedProxies,
+    in_table: Option<TableRoute>,
+}
+
+impl Proxied<'_> {
+    /// Returns the directives of the path's locations, and the nested location for assets if it needs one.
+    fn directives(&self, enclosing: &Enclosing<'_>) -> (String, String) {
+        let (options, upstream) = (self.options, Upstream::new(self.pool, self.options, self.host.name));
+        let forward = |name: &str| match &self.pool.path {
+            Some(target) if self.path.starts_with(EXACT) => upstream.pass(name, &format!("{target}$is_args$args")),
+            _ => pass(&|uri: &str| upstream.pass(name, uri), self.rewrite, self.trust),
+        };
+        // An asset sets no cookie, so its location has its own response headers.
+        let assets = |mark: &str, name: &str| {
+            block(ASSETS, &format!("{}{mark}{RETRY_MISSING}{}", headers::response(&options.response_headers), forward(name)))
+        };
+        let request = self.request_headers(enclosing.trust);
+        if let Some(route) = &self.in_table {
+            let is_http = self.pool.module() == Module::Proxy;
+            let settings = settings(options, is_http.then_some(table::COOKIE_VARIABLE));
+            let nested = if is_http { assets(table::MARK_ASSET, &route.name) } else { String::new() };
+            return (settings + &request + &route.error_page() + &forward(&route.name), nested);
+        }
+        if self.pool.members.is_empty() {
+            return (settings(options, None) + "return 503;\n", String::new());
+        }
+        // A block with an `access_log` of its own inherits none.
+        let counters = upstream.counters();
+        let logs = if counters.is_empty() { counters } else { format!("{}{counters}", enclosing.logs) };
+        match Versions::new(self.pool, options, self.host.name) {
+            Some(own) => {
+                (settings(options, Some(&own.cookie)) + &request + &logs + &forward(&own.pages), assets("", &own.assets))
+            }
+            None => (settings(options, None) + &request + &logs + &forward(&upstream.name()), String::new()),
+        }
+    }
+
+    /// Generates the request headers, unless those of the `http` block apply. That block assumes the trusted proxies `inherited`.
+    fn request_headers(&self, inherited: &TrustedProxies) -> String {
+        let (module, rules) = (self.pool.module(), &self.options.request_headers);
+        let prefix = self.rewrite.map(|rewrite| rewrite.prefix).filter(|prefix| !prefix.is_empty());
+        let is_inherited = module == Module::Proxy && self.trust == inherited && rules.is_empty() && prefix.is_none();
+        let own = (!is_inherited).then(|| headers::request(module, self.trust, rules, prefix));
+        own.into_iter().chain(self.host.requires_sign_in().then(|| sign_in::user_header(module))).collect()
+    }
+}
+
+/// The directives for the options that differ from those of the `http` block. `cookie` is a variable with a `Set-Cookie` header.
+fn settings(options: &HttpOptions, cookie: Option<&str>) -> String {
+    let timeouts = (options.idle_timeout.is_some() || options.connect_timeout.is_some()).then(|| headers::timeouts(options));
+    let has_response = !options.response_headers.is_empty() || cookie.is_some();
+    let response = has_response.then(|| headers::response(&options.response_headers));
+    let cookie = cookie.map(|variable| format!("add_header Set-Cookie {variable} always;\n"));
+    timeouts.into_iter().chain(response).chain(cookie).collect()
 }
 
 fn pass(to: &dyn Fn(&str) -> String, rewrite: Option<Rewrite<'_>>, trust: &TrustedProxies) -> String {

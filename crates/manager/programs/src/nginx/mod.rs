@@ -4,18 +4,19 @@
 pub mod balancer;
 mod headers;
 mod location;
-mod router;
 mod sign_in;
+mod table;
 #[cfg(test)]
 mod tests;
 mod trusted_proxies;
 mod upstream;
+mod versions;
 
 use crate::{
     ConfigDir,
     proxy::{Https, Member, ca_file, https_port_suffix},
 };
-use api::report::history::{RESPONSE_LOG, ROUTER_FILE};
+use api::report::history::{RESPONSE_LOG, WEBSERVER_FILE};
 use api::resource::{
     Backend, Site, Webserver,
     frontend::{backend::Scheme, proxy::HttpOptions},
@@ -23,11 +24,13 @@ use api::resource::{
 };
 use headers::Module;
 use ipnet::IpNet;
-use location::Rewrite;
+use location::{Enclosing, Rewrite};
 use sha2::{Digest as _, Sha256};
 use std::{collections::BTreeSet, net::Ipv4Addr};
+use table::TableRoute;
 use trusted_proxies::TrustedProxies;
 use upstream::Upstream;
+use versions::Versions;
 
 /// Directives that make Nginx close HTTP/1 keep-alive connections with `Connection: close` ahead of a reload. See `apply` in
 /// `control.sh`, and `$tick` in `common.conf`.
@@ -37,6 +40,9 @@ const ACCESS_LOG: &str = "access_log /dev/stdout combined buffer=64k flush=1s;\n
 /// The `listen` directive for HTTPS. Nginx 1.25 deprecates the `http2` parameter in favour of a directive, but earlier versions
 /// support only the parameter.
 const LISTEN_HTTPS: &str = "listen 443 ssl http2";
+/// The directive that loads a web server's sites. `control.sh` makes that file include `lua.conf`, or `plain.conf` in an image
+/// without Lua.
+const INCLUDE_SITES: &str = "include /dev/shm/routes.sites;\n";
 
 /// The settings from which the configuration of one Nginx is generated.
 #[derive(Default)]
@@ -49,6 +55,8 @@ pub struct Nginx<'a> {
     https_port: String,
     /// Whether the first host also serves requests for any other host name.
     any_name: bool,
+    /// Whether the members of pools that follow instances come from the table, which needs Lua.
+    uses_table: bool,
     /// The directive that selects the load-balancing method. `None` means round robin.
     mode: Option<&'a str>,
     workers: Option<u8>,
@@ -81,8 +89,8 @@ pub struct Pool {
     pub scheme: Scheme,
     /// The path that replaces the route's path in requests. With `None`, the path is passed on unchanged.
     pub path: Option<String>,
-    /// Whether requests pass through the router, a second Nginx, so that a change of the members needs no reload.
-    pub is_routed: bool,
+    /// Whether the members come and go with instances. A web server with Lua then changes them without a reload.
+    pub follows_instances: bool,
 }
 
 impl<'a> Nginx<'a> {
@@ -99,15 +107,19 @@ impl<'a> Nginx<'a> {
     }
 
     /// Generates the files for this Nginx: its configuration, certificates, password files and control script.
-    pub fn config_dir(&self) -> ConfigDir {
+    pub fn config_dir(mut self) -> ConfigDir {
         let mut dir = ConfigDir::new(include_str!("control.sh"));
         let workers = self.workers.map_or("auto".to_owned(), |workers| workers.to_string());
-        let (common, inline) = (include_str!("common.conf"), if self.any_name { "" } else { router::INLINE_ROUTES });
-        dir.add_text("nginx.conf", format!("worker_processes {workers};\n{common}\n{}{inline}}}\n", self.sites()));
+        let (common, plain) = (include_str!("common.conf"), self.sites());
+        let sites = if self.any_name { plain.as_str() } else { INCLUDE_SITES };
+        dir.add_text("nginx.conf", format!("worker_processes {workers};\n{common}\n{sites}}}\n"));
         if !self.any_name {
-            dir.add_text(ROUTER_FILE, include_str!("router.conf"));
-            dir.add_text("pass.conf", include_str!("pass.conf"));
-            dir.add_text("routes.conf", router::routes(&self.hosts));
+            self.uses_table = true;
+            dir.add_text("plain.conf", plain);
+            dir.add_text("lua.conf", table::SETUP.to_owned() + &self.sites());
+            dir.add_text("balancer.lua", include_str!("balancer.lua"));
+            dir.add_text("backends.table", table::render(&self.hosts));
+            dir.add_text(WEBSERVER_FILE, include_str!("router.conf"));
         }
         for host in &self.hosts {
             host.https.tls.iter().for_each(|tls| dir.add_certificate(&host.file(), tls));
@@ -125,11 +137,12 @@ impl<'a> Nginx<'a> {
     /// Generates the part of the `http` block that depends on the settings, as opposed to the fixed `common.conf`.
     pub fn sites(&self) -> String {
         let logs = self.logs();
-        let mut text = self.response_format() + if logs.is_empty() { "access_log off;\n" } else { &logs };
-        let direct = self.hosts.iter().flat_map(Host::pools).filter(|(_, pool)| !pool.is_routed);
-        if direct.flat_map(|(_, pool)| &pool.members).any(|member| member.counted_for.is_some()) {
+        let mut text = self.response_format();
+        let mut members = self.hosts.iter().flat_map(Host::pools).flat_map(|(_, pool)| &pool.members);
+        if self.uses_table || members.any(|member| member.counted_for.is_some() || member.trial.is_some()) {
             text += upstream::COUNTER_FORMAT;
         }
+        text += if logs.is_empty() { "access_log off;\n" } else { &logs };
         text += &match self.resolvers.iter().map(|resolver| format!("{resolver} ")).collect::<String>().as_str() {
             "" => "include /dev/shm/resolver.conf;\n".to_owned(),
             resolvers => format!("resolver {resolvers}ipv6=off;\n"),
@@ -156,7 +169,8 @@ impl<'a> Nginx<'a> {
     /// Generates the `access_log` directives that apply to every request. Only a web server logs responses for the history.
     fn logs(&self) -> String {
         let responses = (!self.any_name).then(|| format!("access_log {RESPONSE_LOG} responses buffer=64k flush=1s;\n"));
-        responses.unwrap_or_default() + if self.log { ACCESS_LOG } else { "" }
+        let trials = if self.uses_table { table::TRIAL_LOGS } else { "" };
+        responses.unwrap_or_default() + trials + if self.log { ACCESS_LOG } else { "" }
     }
 
     /// Generates the format of a web server's [`RESPONSE_LOG`]. It contains nothing that a client chooses.
@@ -205,10 +219,12 @@ impl<'a> Nginx<'a> {
         let mut blocks = BTreeSet::new();
         for host in &self.hosts {
             for (path, pool) in host.pools() {
-                if pool.is_routed {
-                    blocks.insert(router::Entrance::new(host, path, pool).upstream());
+                if self.uses_table && pool.follows_instances {
+                    blocks.insert(TableRoute::new(host, path, pool).upstream());
                 } else if !pool.members.is_empty() {
-                    blocks.extend(Upstream::new(pool, &host.options(path), host.name).blocks(self.mode));
+                    let options = host.options(path);
+                    blocks.extend(Upstream::new(pool, &options, host.name).blocks(self.mode));
+                    blocks.extend(Versions::new(pool, &options, host.name).into_iter().flat_map(|versions| versions.blocks));
                 }
             }
         }
@@ -233,7 +249,8 @@ impl<'a> Nginx<'a> {
             format!("{LISTEN_HTTPS};\nssl_certificate {0}.crt;\nssl_certificate_key {0}.crt.key;\n", owner.file())
         };
         let (plain, limits) = (format!("listen {}{};\n", self.port, if self.plain_http2 { " http2" } else { "" }), host.limits());
-        let body = limits + &location::all(host, trust, inherited, &self.logs());
+        let enclosing = Enclosing { trust: inherited, logs: &self.logs(), uses_table: self.uses_table };
+        let body = limits + &location::all(host, trust, &enclosing);
         if host.https.tls.is_some() {
             if host.site.is_some_and(|site| site.allow_http) {
                 return server(&(plain + &https(host)), &body);
@@ -314,8 +331,8 @@ impl Pool {
 
 impl Route {
     /// Creates the route that passes requests to `members`, the resolved addresses of `backend`.
-    pub fn from_backend(backend: &Backend, members: Vec<Member>, is_routed: bool) -> Self {
-        Self::Pool(Pool { members, scheme: backend.scheme, path: backend.path.clone(), is_routed })
+    pub fn from_backend(backend: &Backend, members: Vec<Member>, follows_instances: bool) -> Self {
+        Self::Pool(Pool { members, scheme: backend.scheme, path: backend.path.clone(), follows_instances })
     }
 }
 

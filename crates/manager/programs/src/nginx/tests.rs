@@ -47,18 +47,18 @@ fn every_host_below_a_wildcard_with_a_certificate_has_its_own_https_server() {
 #[test]
 fn connections_are_shared_only_between_routes_that_verify_alike() {
     let member = Member::new("10.0.0.1:443".to_owned(), 1);
-    let pass = |scheme, options: &HttpOptions| {
-        let pool = Pool { members: vec![member.clone()], scheme, path: None, is_routed: false };
-        Upstream::new(&pool, options, "a.example").pass("").rsplit("://").next().map(str::to_owned)
+    let name = |scheme, options: &HttpOptions| {
+        let pool = Pool { members: vec![member.clone()], scheme, path: None, follows_instances: false };
+        Upstream::new(&pool, options, "a.example").name()
     };
     let verified = HttpOptions { backend_ca: Some("one".into()), ..HttpOptions::default() };
     let names: BTreeSet<_> = [
-        pass(Scheme::Http, &HttpOptions::default()),
-        pass(Scheme::Grpc, &HttpOptions::default()),
-        pass(Scheme::Https, &HttpOptions::default()),
-        pass(Scheme::Https, &verified),
-        pass(Scheme::Https, &HttpOptions { backend_ca: Some("two".into()), ..verified.clone() }),
-        pass(Scheme::Https, &HttpOptions { backend_name: Some("other".to_owned()), ..verified.clone() }),
+        name(Scheme::Http, &HttpOptions::default()),
+        name(Scheme::Grpc, &HttpOptions::default()),
+        name(Scheme::Https, &HttpOptions::default()),
+        name(Scheme::Https, &verified),
+        name(Scheme::Https, &HttpOptions { backend_ca: Some("two".into()), ..verified.clone() }),
+        name(Scheme::Https, &HttpOptions { backend_name: Some("other".to_owned()), ..verified.clone() }),
     ]
     .into();
     assert_eq!(names.len(), 6);

@@ -15,6 +15,9 @@ use std::collections::BTreeSet;
 
 /// The log format of a job's request counter. Each request is an empty line, so the log's length is the number of requests.
 pub const COUNTER_FORMAT: &str = "log_format counter '';\n";
+/// The directives that keep connections to backends open. The timeout is shorter than the 2 s of Gunicorn and the 5 s of Node, so
+/// that no backend closes a connection while a request is in flight.
+pub const KEEP_ALIVE: &str = "keepalive 128;\nkeepalive_timeout 1s;\n";
 /// The maximum number of intermediate certificates in a backend's chain. Nginx's default is one.
 const CHAIN_DEPTH_MAX: u8 = 10;
 
@@ -41,29 +44,32 @@ impl<'a> Upstream<'a> {
         self.pool.module()
     }
 
-    /// Generates the directives that pass a request to the pool. A non-empty `uri` replaces the request's URI.
-    pub fn pass(&self, uri: &str) -> String {
+    /// Generates the directives that pass a request to the upstream `name`, which may be a variable. A non-empty `uri` replaces the
+    /// request's URI.
+    pub fn pass(&self, name: &str, uri: &str) -> String {
         let (scheme, tls) = if self.relays_all {
             (if self.pool.scheme.is_grpc() { "grpc" } else { "http" }, String::new())
         } else {
             (self.pool.scheme.as_str(), self.tls(None))
         };
-        format!("{tls}{}_pass {scheme}://{}{uri};\n", self.module().directive_prefix(), self.name())
+        format!("{tls}{}_pass {scheme}://{name}{uri};\n", self.module().directive_prefix())
     }
 
-    /// Generates the `upstream` block and the `server` blocks of its relays. Identical blocks get identical names.
-    pub fn blocks(&self, mode: Option<&str>) -> Vec<String> {
+    /// Generates the `upstream` block. Identical blocks get identical names.
+    pub fn block(&self, mode: Option<&str>) -> String {
         // The method `ip_hash` allows no backup servers.
         let members = self.members(mode != Some("ip_hash"));
         let mode = mode.map(|mode| format!("{mode};\n")).unwrap_or_default();
-        // The keep-alive timeout is shorter than the 2 s of Gunicorn and the 5 s of Node, so that no backend closes a connection while a
-        // request is in flight.
-        let own = block(&format!("upstream {}", self.name()), &format!("{mode}{members}keepalive 128;\nkeepalive_timeout 1s;\n"));
+        block(&format!("upstream {}", self.name()), &format!("{mode}{members}{KEEP_ALIVE}"))
+    }
+
+    /// Generates the `upstream` block, the `server` blocks of its relays, and the variables of its counters.
+    pub fn blocks(&self, mode: Option<&str>) -> Vec<String> {
         let relays = self.pool.members.iter().filter_map(|member| self.relay(member)).map(|body| {
             let http2 = if self.pool.scheme.is_grpc() { " http2" } else { "" };
             block("server", &format!("listen {}{http2};\n{body}", socket(&body)))
         });
-        relays.chain([own]).chain(self.conditions().into_iter().filter_map(|(_, (_, map))| map)).collect()
+        relays.chain([self.block(mode)]).chain(self.conditions().into_iter().filter_map(|(_, (_, map))| map)).collect()
     }
 
     /// Generates the directives that count the requests which the pool passes to jobs with an autoscaling rule or in a guard's
@@ -106,10 +112,15 @@ impl<'a> Upstream<'a> {
         (variable, Some(map))
     }
 
+    /// Returns the scheme and the TLS settings as one text.
+    pub fn protocol(&self) -> String {
+        format!("{}{}", self.pool.scheme.as_str(), self.tls(None))
+    }
+
     /// Returns the upstream's name. Routes with the same upstream name share open connections, so the name depends on the
     /// protocol and on the TLS verification settings.
-    fn name(&self) -> String {
-        let identity = format!("{}{}{}", self.pool.scheme.as_str(), self.tls(None), self.members(true));
+    pub fn name(&self) -> String {
+        let identity = self.protocol() + &self.members(true);
         format!("pool{:016x}", fingerprint(identity.as_bytes()))
     }
 
@@ -127,7 +138,7 @@ impl<'a> Upstream<'a> {
                 Role::Direct => "max_fails=3 fail_timeout=3s",
                 Role::Holder => "max_fails=0",
                 Role::Backup if with_backups && !is_ordinary(member) => "max_fails=0 backup",
-                Role::Backup => return None,
+                Role::Backup | Role::Former => return None,
             };
             Some(format!("server {} weight={} {options};\n", self.address(member), member.weight))
         };

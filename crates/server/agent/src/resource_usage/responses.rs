@@ -10,7 +10,7 @@ use model::{
     InstanceId,
     object::{ObjectKind, ObjectRef},
     project::ProjectId,
-    report::history::{RESPONSE_LOG, ROUTER_FILE, Row, SITES_COUNTED},
+    report::history::{RESPONSE_LOG, Row, SITES_COUNTED, WEBSERVER_FILE},
     spec::{ProjectedFile, Source},
 };
 use nix::{
@@ -85,14 +85,14 @@ pub fn collect(ctx: &AgentContext) -> u32 {
 
 /// Returns the running web servers with their projects. Users cannot give a container a generated file.
 fn web_servers(ctx: &AgentContext) -> Vec<(InstanceId, ProjectId)> {
-    let is_router = |file: &ProjectedFile| matches!(file.from, Source::Rendered(_)) && file.path.ends_with(ROUTER_FILE);
+    let is_marker = |file: &ProjectedFile| matches!(file.from, Source::Rendered(_)) && file.path.ends_with(WEBSERVER_FILE);
     let state = ctx.lock();
-    let has_router = |template: &model::spec::PodTemplate| template.containers.iter().flat_map(|one| &one.files).any(is_router);
-    if !state.assignment.iter().flat_map(|assignment| assignment.templates.values()).any(|template| has_router(template)) {
+    let has_marker = |template: &model::spec::PodTemplate| template.containers.iter().flat_map(|one| &one.files).any(is_marker);
+    if !state.assignment.iter().flat_map(|assignment| assignment.templates.values()).any(|template| has_marker(template)) {
         return Vec::new();
     }
     let running = state.pods.iter().filter(|(_, pod)| pod.is_up()).filter_map(|(id, _)| Some((*id, state.desired(*id)?)));
-    let own = running.filter(|(_, desired)| has_router(desired.template));
+    let own = running.filter(|(_, desired)| has_marker(desired.template));
     own.map(|(id, desired)| (id, ProjectId::of(&desired.pod.display))).collect()
 }
 

@@ -100,6 +100,24 @@ fn an_upgrade_behind_a_site_fails_no_request() {
 }
 
 #[test]
+#[ignore = "long: builds an image of Nginx without Lua, and upgrades under load"]
+fn a_web_server_without_lua_follows_an_upgrade() {
+    let lab = &cluster(1, &["nginx"]);
+    let (folder, images) = (crate::file(lab, "plain"), ok(lab, "images -q").stdout);
+    let nginx = images.lines().find(|image| image.starts_with("app/nginx:")).unwrap();
+    let dockerfile = format!("FROM {nginx}\nRUN rm /usr/lib/nginx/modules/ngx_http_lua_module.so\n");
+    std::fs::create_dir(&folder).unwrap();
+    std::fs::write(format!("{folder}/Dockerfile"), dockerfile).unwrap();
+    ok(lab, &format!("build {folder} -t plain"));
+    add_job(lab, "0.15", "");
+    ok(lab, "webserver add s1 -n ws --no-log --image plain");
+    ok(lab, &format!("site add ws {HOST} job:web:8000"));
+    assert_eq!(ok(lab, "exec ws cat /dev/shm/routes.sites").text(), "include plain.conf;");
+    assert_eq!(send_requests_during(lab, &[80], &["job upgrade web -e VERSION=2 --monitor 0"]).versions, ["1", "2"]);
+    assert_no_upstream_error(lab, "ws");
+}
+
+#[test]
 #[ignore = "long: builds Nginx from packages, and upgrades under load"]
 fn a_job_with_volumes_is_upgraded_under_load_behind_a_site() {
     let lab = &cluster(3, &["nginx"]);
@@ -149,13 +167,12 @@ fn a_slow_balancer_is_waited_for_and_one_that_hangs_blocks_no_rollout() {
     add_job(lab, "0.15", "--drain-timeout 1m");
     add_site(lab, "job:web:8000");
     assert_eq!(run_under_load(lab, &[80], &["server drain s2", "server undrain s2"]), ["1"]);
-    // While the router's master process is stopped, its workers keep using the old backends.
-    let signal = |name: &str| lab.ok(&["exec", "ws", "--", "sh", "-c", &format!("kill -{name} $(cat /dev/shm/router.pid)")]);
-    signal("STOP");
+    // The control script blocks when it writes the next table to this pipe, so the workers keep using the old backends.
+    ok(lab, "exec ws mkfifo /dev/shm/routes.table.next");
     let begun = base::env::instant();
     ok(lab, "job scale web 2");
     wait_until_drained(lab);
     let took = begun.elapsed();
-    signal("CONT");
+    ok(lab, "exec ws rm /dev/shm/routes.table.next");
     assert!((Duration::from_secs(6)..Duration::from_secs(25)).contains(&took), "{took:?}");
 }

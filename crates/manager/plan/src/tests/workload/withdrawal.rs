@@ -51,6 +51,18 @@ fn first_withdrawal(world: &mut World) -> Option<(u64, u64)> {
 }
 
 #[test]
+fn a_replaced_version_behind_a_site_waits_for_the_assets_of_its_pages() {
+    for (script, delay) in [("upgrade web image=web:2", 3_000), ("scale web 1", 1_250)] {
+        let mut world = three_servers("job web 2\nsettle");
+        let spec = json!({"server": "s1", "image": {"name": "nginx"}, "sites": {"a.example": {"backend": "job:web"}}});
+        add_record(&mut world, api::json::from_value(json!({"kind": "webserver", "spec": spec})).unwrap());
+        world.change("web", |job| (job.update.parallel, job.update.monitor) = (Some(2), Some(Span(0))));
+        world.run(script);
+        assert_eq!(first_withdrawal(&mut world), Some((6_000, delay)), "{script}");
+    }
+}
+
+#[test]
 fn an_assignment_marks_an_instance_withdrawn_only_after_the_manager_records_it() {
     let mut world = three_servers("job web 3 volume=data\nsettle\nupgrade web volume=data image=web:2\nlook");
     let old = retired(&world)[0].clone();

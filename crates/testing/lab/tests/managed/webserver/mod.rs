@@ -159,7 +159,7 @@ fn a_half_applied_change_can_be_reverted(lab: &Lab) {
         lab.ok(&["exec", "nginx1", "mv", "/bin/grep", "/bin/away"]);
         lab.fails(&["pubapp", "nginx1", "half.example", "minio.app:8000"], 1);
         // These are the steps of `control apply`, up to its wait for the old workers.
-        let load = "cd /dev/shm; cat /etc/roost/routes.conf > routes.conf; rm -f front.checksum; kill -HUP $(cat router.pid) 1";
+        let load = "cd /dev/shm; cat /etc/roost/backends.table > routes.table; rm -f front.checksum; kill -HUP 1";
         lab.ok(&["exec", "nginx1", "sh", "-c", load]);
         eventually(TIMEOUT, "the site is served", || fetch_page(lab, "s1", "http://half.example").code == 0);
         if agent_dies {

@@ -91,8 +91,8 @@ fn a_guard_rolls_back_a_version_that_fails_a_fifth_of_its_requests_and_no_good_o
 }
 
 #[test]
-#[ignore = "long: kills the web server's router"]
-fn the_router_is_started_again_and_its_changes_leave_the_front_alone() {
+#[ignore = "long: deploys twice"]
+fn scaling_and_deploying_do_not_reload_the_web_server() {
     let lab = &cluster(1, &[]);
     let source = Source::new(lab, "shop");
     source.commit("one");
@@ -101,9 +101,8 @@ fn the_router_is_started_again_and_its_changes_leave_the_front_alone() {
         || lab.ok(&["exec", "nginx1", "--", "sh", "-c", "grep -ls '^PPid:.1$' /proc/[0-9]*/status | xargs grep -l nginx"]).stdout;
     let before = workers();
     change(lab, "autopilot --name shop --min 3 -y");
-    assert_eq!(workers(), before);
-    lab.ok(&["exec", "nginx1", "--", "sh", "-c", "kill -KILL $(cat /dev/shm/router.pid)"]);
     source.commit("two");
     source.push("shop", "main");
     assert_eq!(page(lab, "shop.test"), "two");
+    assert_eq!(workers(), before);
 }

@@ -4,6 +4,7 @@ mod following;
 mod load;
 mod previews;
 mod pushes;
+mod versions;
 
 use lab::{
     Lab, OUTSIDE, Output, TestCommand,

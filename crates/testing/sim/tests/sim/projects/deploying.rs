@@ -126,7 +126,7 @@ fn an_idle_job_sleeps_behind_a_shared_web_server() {
         eventually(TIMEOUT * 2, "the job sleeps", || {
             lab.get::<JobView>(&words("--project shop job show web")).instances.is_empty()
         });
-        assert!(lab.read("edge", "/etc/roost/routes.conf").unwrap().contains(":8406"));
+        assert!(lab.read("edge", "/etc/roost/plain.conf").unwrap().contains(":8406"));
     });
 }
 

@@ -1,19 +1,20 @@
-//! Divides a site's requests between the old and the new instances of a job while a guard tries the new revision.
+//! Divides a site's requests between the versions of a job during a deployment, and while a guard tries the new revision.
 
 use super::{Resolver, autoscaled::named_job};
 use crate::{
-    network::dns_names::{address, is_routable},
+    network::dns_names::{address, is_routable, routable_by_slot},
+    planner::cluster_view::ObservedState,
     resource::fingerprint,
     workload::template::template_of,
 };
 use api::{
     ClusterState, Timestamp,
-    plan::{Placement, RolloutState},
+    plan::{Placement, RolloutState, Wanted},
     resource::Backend,
     spec::JobSpec,
 };
-use programs::proxy::{Member, Role, TrialCounters};
-use std::net::SocketAddrV4;
+use programs::proxy::{Member, Role, TrialCounters, Version};
+use std::{collections::BTreeSet, net::SocketAddrV4};
 
 /// A guard's trial that is in progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,29 +56,52 @@ fn weights(share: u8, old: usize, new: usize) -> (u8, u8) {
     (scaled(exact.0), scaled(exact.1))
 }
 
+impl Trial {
+    /// Returns the weight and the counters of an instance, if the job has `old` and `new` instances that are ready.
+    fn side(&self, one: &Placement, old: usize, new: usize) -> (u8, Option<TrialCounters>) {
+        let (old_weight, new_weight) = weights(self.share, old, new);
+        if one.revision == self.revision { (new_weight, Some(self.new.clone())) } else { (old_weight, Some(self.old.clone())) }
+    }
+}
+
 impl Resolver<'_> {
-    /// Like [`Self::proxy_pool`], for the backend of a site. During a trial, an old instance serves beside its replacement.
+    /// Like [`Self::proxy_pool`], for the backend of a site. During a deployment, each instance has its version.
     pub fn site_pool(&self, backend: &Backend) -> Vec<Member> {
         let usual = self.proxy_pool(std::slice::from_ref(backend));
-        self.trial_pool(backend, &usual).unwrap_or(usual)
+        self.deployment_pool(backend, &usual).unwrap_or(usual)
     }
 
-    fn trial_pool(&self, backend: &Backend, usual: &[Member]) -> Option<Vec<Member>> {
+    /// Returns the members from the start of a deployment until its last replaced instance stops. It starts that early so that the
+    /// last pages of the old version carry its cookie. During a trial, an old instance serves beside its replacement.
+    fn deployment_pool(&self, backend: &Backend, usual: &[Member]) -> Option<Vec<Member>> {
         let (job, _) = named_job(self.state, backend)?;
-        let (trial, sample) = (trial(self.state, job)?, usual.iter().find(|member| member.role == Role::Direct)?);
-        let ready = self.state.job_plans.get(&job.name)?.placements.iter().filter(|one| is_routable(self.view(), one));
-        let (new, old): (Vec<&Placement>, Vec<&Placement>) = ready.partition(|one| one.revision == trial.revision);
-        if old.is_empty() || new.is_empty() {
+        let (plan, sample) = (self.state.job_plans.get(&job.name)?, usual.iter().find(|member| member.role == Role::Direct)?);
+        let (rollout, port) = (plan.rollout.as_ref()?, sample.address()?.port());
+        let ready: Vec<&Placement> = plan.placements.iter().filter(|one| is_routable(self.view(), one)).collect();
+        let new = ready.iter().filter(|one| one.revision == rollout.to).count();
+        let old = ready.len() - new;
+        let trial = trial(self.state, job).filter(|_| old > 0 && new > 0);
+        let active: Vec<&Placement> =
+            if trial.is_some() { ready } else { routable_by_slot(self.view(), ready).into_values().collect() };
+        let revisions: BTreeSet<u32> = active.iter().map(|one| one.revision).collect();
+        let is_former = |one: &Placement| {
+            !revisions.contains(&one.revision) && one.wanted != Wanted::Stop && self.view().observe(one) == ObservedState::Serving
+        };
+        let former: Vec<&Placement> = plan.placements.iter().filter(|one| is_former(one)).collect();
+        if former.is_empty() && !matches!(rollout.state, RolloutState::Running | RolloutState::RollingBack) {
             return None;
         }
-        let ((old_weight, new_weight), port) = (weights(trial.share, old.len(), new.len()), sample.address()?.port());
-        let member = |one: &Placement, weight, counters: &TrialCounters| {
+        let member = |one: &Placement, role: Role| {
             let target = SocketAddrV4::new(address(self.state, template_of(job, one.revision)?, one)?, port).to_string();
-            Some(Member { target, weight, trial: Some(counters.clone()), ..sample.clone() })
+            let id = fingerprint(format!("{} {}", rollout.started.0, one.revision).as_bytes());
+            let version = Some(Version { job: fingerprint(job.name.as_str().as_bytes()), id });
+            let tried = trial.as_ref().filter(|_| role == Role::Direct);
+            let (weight, counters) = tried.map_or((sample.weight, None), |own| own.side(one, old, new));
+            Some(Member { target, weight, role, trial: counters, version, ..sample.clone() })
         };
-        let old = old.into_iter().filter_map(|one| member(one, old_weight, &trial.old));
-        let new = new.into_iter().filter_map(|one| member(one, new_weight, &trial.new));
-        Some(old.chain(new).chain(usual.iter().filter(|member| member.role != Role::Direct).cloned()).collect())
+        let active = active.into_iter().filter_map(|one| member(one, Role::Direct));
+        let former = former.into_iter().filter_map(|one| member(one, Role::Former));
+        Some(active.chain(former).chain(usual.iter().filter(|member| member.role != Role::Direct).cloned()).collect())
     }
 }
 

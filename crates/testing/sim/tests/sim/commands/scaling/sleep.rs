@@ -23,7 +23,7 @@ fn wait_until_asleep(lab: &Lab) {
 
 /// Returns the address of the holder that the web server's configuration names.
 fn holder(lab: &Lab) -> SocketAddr {
-    let configuration = lab.read("ws", "/etc/roost/routes.conf").unwrap();
+    let configuration = lab.read("ws", "/etc/roost/plain.conf").unwrap();
     configuration.split_whitespace().find(|word| word.starts_with("127.") && word.ends_with(":8406")).unwrap().parse().unwrap()
 }
 
