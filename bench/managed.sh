@@ -2,6 +2,7 @@
 # Load balancers and web servers. Leaves nothing behind, also when it fails. Arguments choose parts; without any, all run:
 #
 #   speed   requests a second beside the same program with a hand-written configuration; the kernel's balancer beside HAProxy in TCP mode
+#   peers   requests a second of a site in front of a job, beside Nginx by hand, Traefik and Caddy, with HTTP and HTTPS
 #   sites   500 sites with a certificate each: SNI, and how long a reload takes, with the Nginx of each of Debian's RELEASES
 #   churn   failed requests of wrk while BACKENDS backends are added and removed one by one, at all four kinds at once
 #
@@ -33,6 +34,7 @@ inside() { "$ROOST" sandbox enter --name "$SANDBOX" "$1" -- "${@:2}"; }
 median() { sort -n | awk '{ v[NR] = $1 } END { print NR % 2 ? v[(NR + 1) / 2] : (v[NR / 2] + v[NR / 2 + 1]) / 2 }'; }
 image() { "$ROOST" inspect -f '{{.Config.Image}}' "$1"; }
 requests() { inside outside wrk -t1 -c32 -d"$SECONDS_EACH" -H 'Host: a.example' "http://$SERVER:$1/" | awk '/^Requests/ { print $2 }'; }
+secure_requests() { inside outside wrk -t1 -c32 -d"$SECONDS_EACH" -H 'Host: a.example' "https://$SERVER:$1/" | awk '/^Requests/ { print $2 }'; }
 gigabits() { sleep 0.3 && inside outside iperf3 -c $SERVER -p "$1" -t "$SECONDS_EACH" --json | jq '.end.sum_received.bits_per_second / 1e9'; }
 
 # compare <title> <measure> <our port> <the peer's port>: medians of both, and of their ratio in each turn.
@@ -63,6 +65,37 @@ speed() {
     compare 'l4, beside no balancer, Gbit/s' gigabits 8005 9006
 }
 
+# Every proxy runs in a container of the same image, with the same certificate, and without an access log. wrk sends the server's address
+# as its TLS name, so a site of that name provides the certificate.
+peers() {
+    local file instance one port peers=$work/peers
+    quietly job add "$(image ws)" 1 --name app -v "$here/managed:/by-hand" -- nginx -c /by-hand/backend.conf
+    quietly addws s1 -n site -p 8010:80 -p 8011:443 --no-log
+    quietly addws s1 -n plain -p 8012:80 --no-log
+    mkdir "$peers"
+    openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -subj /CN=a.example -keyout "$peers/key" -out "$peers/crt" \
+        -addext "subjectAltName=DNS:a.example,IP:$SERVER" 2>/dev/null
+    for one in a.example $SERVER; do quietly site add site "$one" job:app:80 -c "$peers/crt" -k "$peers/key"; done
+    quietly site add plain a.example job:app:80
+    # The rule makes the site count its requests.
+    quietly autoscale add app --min 1 --max 1 --requests 1000
+    instance=$("$ROOST" job show app -o json | jq -r '.instances[0].address')
+    for file in "$here"/managed/peers/*; do sed "s/INSTANCE/$instance/" "$file" >"$peers/${file##*/}"; done
+    cp -L "$("$here/../.ci/cached" conda traefik)/bin/traefik" "$("$here/../.ci/cached" debs host caddy)/root/usr/bin/caddy" "$peers"
+    quietly run -d -p 9010:80 -p 9011:443 -v "$peers:/peers" "$(image ws)" nginx -c /peers/nginx.conf
+    quietly run -d -p 9020:80 -p 9021:443 -v "$peers:/peers" "$(image ws)" /peers/traefik --configFile=/peers/traefik.yml
+    quietly run -d -p 9030:80 -p 9031:443 -v "$peers:/peers" "$(image ws)" /peers/caddy run --config /peers/Caddyfile
+    for one in http:{8012,9010,9020,9030} https:{8011,9011,9021,9031}; do
+        inside outside curl -sSfk --retry 10 --retry-all-errors -H 'Host: a.example' "${one%:*}://$SERVER:${one#*:}/" >>"$work/said" 2>&1
+    done
+    printf '%-44s %9s %9s %6s\n' '' Roost peer ratio
+    for one in 'Nginx by hand:9010' Traefik:9020 Caddy:9030; do
+        port=${one#*:}
+        compare "site, beside ${one%:*}, HTTP req/s" requests 8012 "$port"
+        compare "site, beside ${one%:*}, HTTPS req/s" secure_requests 8011 $((port + 1))
+    done
+}
+
 milliseconds() {
     local began
     began=$(date +%s%3N) && quietly "$@" && echo $(($(date +%s%3N) - began))
@@ -71,7 +104,7 @@ milliseconds() {
 # Nginx reads every certificate again at a reload, and the version of OpenSSL decides how long that takes.
 sites_on() {
     local number right=0
-    unshare --mount mmdebstrap --quiet --variant=essential --dpkgopt=force-unsafe-io --include=nginx-light "$1" "$work/root.tar" \
+    unshare --mount mmdebstrap --quiet --variant=essential --dpkgopt=force-unsafe-io --include=nginx-light,libnginx-mod-http-lua "$1" "$work/root.tar" \
         "$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | sed -n 1p)"
     quietly image import "$work/root.tar" --name "nginx-$1"
     quietly addws s1 -n many -p 443:443 --image "nginx-$1"
@@ -138,4 +171,4 @@ quietly pubapp ws a.example $BACKEND:80
 quietly addlb haproxy s1 -n haproxy -p 8001:80 -b $BACKEND:80
 quietly addlb nginx s1 -n nginx -u a.example -p 8002:80 -b $BACKEND:80
 quietly addlb l4 s1 -n l4 --port 8004 -b $BACKEND:80
-for part in ${*:-speed sites churn}; do "$part"; done
+for part in ${*:-speed peers sites churn}; do "$part"; done
