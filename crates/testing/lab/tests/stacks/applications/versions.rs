@@ -50,7 +50,7 @@ fn every_page_gets_its_scripts_and_styles_throughout_deployments() {
         });
     };
     wait_for_visit("1");
-    for (version, options) in [("2", "main"), ("3", "main -o min=3 -o max=3"), ("4", "main -o guard=15s -o guard-share=50")] {
+    for (version, options) in [("2", "main"), ("3", "main -o min=3 -o max=3"), ("4", "main -o guard=15s -o guard-share=50%")] {
         commit_build(lab, &source, version);
         source.push("shop", options);
         wait_for_visit(version);
@@ -67,7 +67,7 @@ fn a_visitor_stays_on_one_version_during_a_guard_and_no_rollback_waits_for_one()
     let lab = &cluster(1, &[]);
     let source = Source::new(lab, "shop");
     source.commit("$NUMBER;");
-    source.push("shop", "main -o url=http://shop.test -o env=NUMBER=1 -o guard=30m -o guard-share=50");
+    source.push("shop", "main -o url=http://shop.test -o env=NUMBER=1 -o guard=30m -o guard-share=50%");
     change(lab, "autopilot --name shop -e NUMBER=2 --guard 1s -y");
     // The earlier revision has the guard of 30 minutes.
     change(lab, "rollback shop");
