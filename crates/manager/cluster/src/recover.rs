@@ -379,8 +379,15 @@ mod tests {
         let (mut recovered, file) = (RecoveredStore::read(&back_up(&*lost).await).unwrap(), directory.path().join("store"));
         let (name, spec, now) = ("burst".parse::<api::Name>().unwrap(), Fleet::new("cloud", 1, 2), api::Timestamp(1));
         recovered.state.fleets.insert(name.clone(), Arc::new(FleetState::new(spec.clone(), Default::default())));
-        let record =
-            Record { name: name.clone(), generation: 1, created: now, changed: now, spec: spec.into(), history: Vec::new() };
+        let record = Record {
+            name: name.clone(),
+            generation: 1,
+            created: now,
+            changed: now,
+            spec: spec.into(),
+            image_changed: None,
+            history: Vec::new(),
+        };
         recovered.state.records.insert(Arc::new(record));
         let manager = ServerSpec::clone(&recovered.state.servers["s1"]);
         let notes = recovered.adapt(&manager, &ServerContents::default(), false).unwrap();

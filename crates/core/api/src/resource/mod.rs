@@ -163,6 +163,9 @@ pub struct Record {
     pub created: Timestamp,
     /// When this version was created.
     pub changed: Timestamp,
+    /// When a web server or load balancer last got another image, which restarts its containers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub image_changed: Option<Timestamp>,
     /// The resource's kind and spec.
     #[serde(flatten)]
     pub spec: Spec,
@@ -356,7 +359,15 @@ mod tests {
 
     fn record(spec: impl Into<Spec>) -> Record {
         let name = Name::parse("test", "nginx").unwrap();
-        Record { name, generation: 1, created: Timestamp(1), changed: Timestamp(2), spec: spec.into(), history: Vec::new() }
+        Record {
+            name,
+            generation: 1,
+            created: Timestamp(1),
+            changed: Timestamp(2),
+            spec: spec.into(),
+            image_changed: None,
+            history: Vec::new(),
+        }
     }
 
     #[test]

@@ -23,6 +23,8 @@ pub fn control_command(args: &[&str]) -> Vec<String> {
 pub struct Status {
     /// The number of open client connections.
     pub connections: Option<u64>,
+    /// For a web server: whether it runs without Lua, and therefore reloads whenever instances come and go.
+    pub lacks_lua: bool,
     /// The backends that HAProxy has marked down, each with the result of its health check.
     pub down: BTreeMap<String, String>,
     /// The VRRP state of keepalived.

@@ -73,9 +73,9 @@ pub struct AddArgs {
     pub change: DryRunArgs,
 }
 
-/// Change the servers, floating IP or trusted proxies of a web server
+/// Change the servers, floating IP, image or trusted proxies of a web server
 ///
-/// Requests are not interrupted.
+/// Requests are not interrupted, except by another image.
 ///
 /// Example: roost webserver set nginx1 servers s1,s2
 ///
@@ -102,6 +102,8 @@ pub enum Setting {
     /// Address ranges of proxies whose forwarding headers all sites trust, or none
     #[value(alias = "trusted-proxies")]
     TrustedProxy,
+    /// Another image, or default for the one that this release builds. The web server restarts, and keeps its sites
+    Image,
 }
 
 /// Runs a `roost webserver` subcommand.
@@ -157,6 +159,7 @@ async fn set(client: &Client, args: &SetArgs) -> Result<u8> {
     match args.setting {
         Setting::Servers => placement::set_servers(client, which, &placement::parse_servers(&value)?, &args.change).await,
         Setting::Vip => placement::set_vip::<Webserver>(client, which, &value, &args.change).await,
+        Setting::Image => placement::set_image::<Webserver>(client, which, &value, &args.change).await,
         Setting::TrustedProxy => {
             let ranges = TrustArgs { trusted_proxy: args.value.clone() }.ranges()?;
             let replace = |spec: &mut Webserver| {

@@ -1,6 +1,10 @@
-//! Changes the servers and the floating IP of a web server or load balancer.
+//! Changes the servers, the image and the floating IP of a web server or load balancer.
 
-use super::{POLL_INTERVAL, READY_TIMEOUT, creation::follow_build, join_cell};
+use super::{
+    POLL_INTERVAL, READY_TIMEOUT,
+    creation::{ensure_image, follow_build, requested_image},
+    join_cell, wait_until_applied,
+};
 use crate::{
     client::{
         change::print_dry_run,
@@ -16,7 +20,8 @@ use crate::{
 use api::{
     Error, Name, Result,
     readiness::Goal,
-    resource::{RecordView, Resource, Vip, Webserver},
+    resource::{RecordView, Resource, Vip, Webserver, frontend::DEFAULT_IMAGE},
+    spec::ImageRef,
     view::{ChangeSummary, ContainerView, InstanceState, ProxyMoveRequest},
 };
 use serde::{Serialize, de::DeserializeOwned};
@@ -30,6 +35,7 @@ pub trait MultiServerSpec: Resource + Serialize + DeserializeOwned + Sync {
     fn vip(&self) -> Option<&Vip>;
     /// Sets or removes the service's floating IP.
     fn set_vip(&mut self, vip: Option<Vip>);
+    fn set_image(&mut self, image: ImageRef);
 }
 
 impl MultiServerSpec for Webserver {
@@ -43,6 +49,10 @@ impl MultiServerSpec for Webserver {
 
     fn set_vip(&mut self, vip: Option<Vip>) {
         self.vip = vip;
+    }
+
+    fn set_image(&mut self, image: ImageRef) {
+        self.image = image;
     }
 }
 
@@ -68,6 +78,36 @@ pub async fn set_servers(client: &Client, which: ResourceRef<'_>, servers: &[Nam
         which.name,
         if servers.is_empty() { "any server".to_owned() } else { join_cell(servers) }
     ));
+    Ok(0)
+}
+
+/// Gives a service another image, and waits until it runs it. The word `default` stands for the one that the manager builds.
+pub async fn set_image<S: MultiServerSpec>(
+    client: &Client,
+    which: ResourceRef<'_>,
+    name: &str,
+    change: &DryRunArgs,
+) -> Result<u8> {
+    let is_default = matches!(name, "default" | "none");
+    if name.is_empty() {
+        return Err(Error::usage("the name of the image is empty: give one, or default"));
+    }
+    let (_, before): (_, S) = resource::get(client, which.kind, which.name).await?;
+    if !is_default && !change.dry_run {
+        ensure_image(client, name).await?;
+    }
+    let edit = |spec: &mut S| {
+        spec.set_image(requested_image(Some(if is_default { DEFAULT_IMAGE } else { name }.to_owned())));
+        Ok(())
+    };
+    let changed = resource::send_edit(client, which, edit, change.into()).await?;
+    if change.dry_run {
+        return print_dry_run(&changed);
+    }
+    follow_build(client, which.name, changed).await?;
+    wait_until_applied(client, which).await?;
+    wait_until_ready(client, which, before.servers()).await?;
+    message::done(&format!("{} runs {}", which.name, if is_default { "the default image" } else { name }));
     Ok(0)
 }
 

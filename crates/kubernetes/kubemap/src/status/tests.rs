@@ -82,7 +82,15 @@ impl Fixture {
         let mut state = ClusterState::default();
         let (name, spec) =
             (Manifest::record_name(self.manifest.kind(), "web").unwrap().into_unqualified(), self.manifest.clone().into());
-        state.records.insert(Arc::new(Record { name, generation: 1, created: START, changed: START, spec, history: vec![] }));
+        state.records.insert(Arc::new(Record {
+            name,
+            generation: 1,
+            created: START,
+            changed: START,
+            spec,
+            image_changed: None,
+            history: vec![],
+        }));
         state.jobs.insert(self.job.name.clone(), Arc::new(self.job.clone()));
         state.job_plans.insert(self.job.name.clone(), Arc::new(self.plan.clone()));
         let mut report: Report = api::json::from_value(json!({"server": "s1", "generation": 1, "instances": {}})).unwrap();

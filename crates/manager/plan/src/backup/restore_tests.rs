@@ -56,7 +56,15 @@ fn state_with(backups: &[(&str, &str)]) -> ClusterState {
     for (subject, to) in backups {
         let spec = Spec::Backup(Backup::new(subject.parse().unwrap(), (*to).to_owned()));
         let (name, created) = (name(&subject.replace('/', "-")), Timestamp(1));
-        state.records.insert(Arc::new(Record { name, generation: 1, created, changed: created, spec, history: Vec::new() }));
+        state.records.insert(Arc::new(Record {
+            name,
+            generation: 1,
+            created,
+            changed: created,
+            spec,
+            image_changed: None,
+            history: Vec::new(),
+        }));
     }
     state
 }

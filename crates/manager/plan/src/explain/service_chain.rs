@@ -87,6 +87,14 @@ impl ChainBuilder<'_> {
         chain.links.extend(instances::departed_server_links(self.state, self.record));
         chain.links.extend(self.port_links());
         chain.links.extend(self.main_containers().map(|runs| container_link(runs, found.statuses.get(&runs.name))));
+        if found.statuses.values().any(|status| status.lacks_lua)
+            && let Some(link) = chain.links.last_mut()
+        {
+            link.detail += &format!(
+                "; without Lua it reloads when instances change, which can lose a request: roost webserver set {} image default",
+                self.record.name
+            );
+        }
         if let Spec::Db(db) = &self.record.spec {
             chain.links.extend(self.database_links(db));
             chain.links.sort_by_key(|link| link.part);

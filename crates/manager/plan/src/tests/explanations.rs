@@ -281,8 +281,15 @@ fn a_problem_follows_a_mount_to_the_lost_server_of_its_share() {
     let mut world = waiting_for_volume(|own| own.shared.extend([(name("files"), failed)]));
     let share: Share = api::json::from_value(serde_json::json!({"server": "s2", "path": "/srv/files"})).unwrap();
     let now = world.now;
-    let record =
-        Record { name: name("files"), generation: 1, created: now, changed: now, spec: share.into(), history: Vec::new() };
+    let record = Record {
+        name: name("files"),
+        generation: 1,
+        created: now,
+        changed: now,
+        spec: share.into(),
+        image_changed: None,
+        history: Vec::new(),
+    };
     world.state.records.insert(Arc::new(record));
     let storage = Storage { driver: Driver::Nfs, source: Some(name("files")), ..Storage::default() };
     world.state.volumes.insert("data".to_owned(), Arc::new(Volume { name: "data".to_owned(), storage, ..Volume::default() }));

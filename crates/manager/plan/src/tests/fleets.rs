@@ -40,7 +40,15 @@ fn bed(script: &str, min: u32, max: u32) -> Bed {
     let own = world.state.servers.keys().filter(|server| server.as_str().starts_with("f-"));
     fleet.machines =
         own.map(|server| (server.clone(), Machine { phase: Phase::Running, ..Machine::requested("small", now) })).collect();
-    let record = Record { name: name("f"), generation: 1, created: now, changed: now, spec: spec.into(), history: Vec::new() };
+    let record = Record {
+        name: name("f"),
+        generation: 1,
+        created: now,
+        changed: now,
+        spec: spec.into(),
+        image_changed: None,
+        history: Vec::new(),
+    };
     world.state.records.insert(Arc::new(record));
     world.state.fleets.insert(name("f"), Arc::new(fleet));
     Bed { world, memory: Memory { started: now, ..Memory::default() } }

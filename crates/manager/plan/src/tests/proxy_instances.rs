@@ -10,7 +10,8 @@ pub fn put(world: &mut World, kind: &str, which: &str, spec: serde_json::Value) 
     let spec: Spec = api::json::from_value(json!({"kind": kind, "spec": spec})).unwrap();
     let before = world.state.records.get(spec.kind(), &name(which)).cloned();
     let created = before.as_ref().map_or(world.now, |before| before.created);
-    let record = Record { name: name(which), generation: 1, created, changed: world.now, spec, history: Vec::new() };
+    let record =
+        Record { name: name(which), generation: 1, created, changed: world.now, spec, image_changed: None, history: Vec::new() };
     let record = crate::admit_record(&world.state, record, before.as_deref())?;
     world.state.container_plans = crate::with_renames(&world.state, &record)?.container_plans;
     world.state.records.insert(Arc::new(record));

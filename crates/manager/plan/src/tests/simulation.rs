@@ -318,6 +318,7 @@ impl World {
             created: self.now,
             changed: self.now,
             spec: spec.into(),
+            image_changed: None,
             history: Vec::new(),
         };
         let before = self.state.records.get(Kind::Network, &record.name).cloned();

@@ -24,7 +24,8 @@ fn cluster() -> World {
 
 fn set_rule(world: &mut World, job: &str, rule: Autoscaler) {
     let (created, spec) = (world.now, Spec::Autoscaler(rule));
-    let record = Record { name: name(job), generation: 1, created, changed: created, spec, history: Vec::new() };
+    let record =
+        Record { name: name(job), generation: 1, created, changed: created, spec, image_changed: None, history: Vec::new() };
     world.state.records.insert(Arc::new(record));
     run(world, "");
 }

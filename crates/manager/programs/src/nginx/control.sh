@@ -157,8 +157,9 @@ apply)
     remove_old_counters
     ;;
 status)
+    if [ -f /etc/roost/backends.table ] && [ ! -f $table ]; then printf '{"lacks_lua": true, '; else printf '{'; fi
     # Established connections whose local port is one that Nginx listens on.
     awk '{ split($2, own, ":") } $4 == "0A" { listens[own[2]] } $4 == "01" { open[own[2]]++ }
-        END { for (port in listens) sum += open[port]; printf "{\"connections\": %d}\n", sum }' /proc/net/tcp
+        END { for (port in listens) sum += open[port]; printf "\"connections\": %d}\n", sum }' /proc/net/tcp
     ;;
 esac

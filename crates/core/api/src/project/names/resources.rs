@@ -228,7 +228,7 @@ impl ObjectNames for Spec {
 
 impl ObjectNames for Record {
     fn visit_names(&mut self, action: NameAction) -> Result<()> {
-        let Self { name, spec, history, generation: _, created: _, changed: _ } = self;
+        let Self { name, spec, history, generation: _, created: _, changed: _, image_changed: _ } = self;
         name.visit_names(action)?;
         spec.visit_names(action)?;
         history.visit_names(action)

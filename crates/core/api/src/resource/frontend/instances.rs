@@ -42,7 +42,19 @@ impl Webserver {
     }
 }
 
+/// The image name with which a request moves a web server or load balancer to the default image of the manager's release.
+pub const DEFAULT_IMAGE: &str = "@default";
+
 impl Spec {
+    /// Returns the digest of the image of a web server's or load balancer's program.
+    pub fn proxy_image(&self) -> Option<&str> {
+        match self {
+            Self::Webserver(webserver) => webserver.image.digest.as_deref(),
+            Self::Lb(lb) => lb.image.as_ref()?.digest.as_deref(),
+            _ => None,
+        }
+    }
+
     /// Returns the servers that each run one Nginx or HAProxy container for this resource. The list is empty for other kinds, and
     /// for a load balancer that may move between servers.
     pub fn instance_servers(&self) -> &[Name] {

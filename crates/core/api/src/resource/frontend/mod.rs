@@ -4,4 +4,5 @@ pub mod backend;
 pub(crate) mod instances;
 pub mod proxy;
 
+pub use instances::DEFAULT_IMAGE;
 pub use model::resource::https;

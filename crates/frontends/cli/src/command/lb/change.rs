@@ -112,6 +112,8 @@ pub enum Setting {
     BackendName,
     /// on or off: write a log line for each request
     Log,
+    /// Another image, or default for the one that this release builds. The load balancer restarts
+    Image,
 }
 
 /// Runs `roost lb backends`.
@@ -156,6 +158,9 @@ pub async fn set(client: &Client, args: &SetArgs) -> Result<u8> {
     if args.setting == Setting::Servers {
         let servers = placement::parse_servers(&args.value)?;
         return placement::set_servers(client, ResourceRef { kind: Kind::Lb, name }, &servers, &args.change).await;
+    }
+    if args.setting == Setting::Image {
+        return placement::set_image::<Lb>(client, ResourceRef { kind: Kind::Lb, name }, &args.value, &args.change).await;
     }
     if args.setting == Setting::Vip {
         return placement::set_vip::<Lb>(client, ResourceRef { kind: Kind::Lb, name }, &args.value, &args.change).await;
@@ -203,7 +208,7 @@ impl SetArgs {
                 let all = value.iter().flat_map(|value| value.split([',', ' '])).map(str::parse);
                 spec.resolvers = all.collect::<Result<_, _>>().map_err(|_| wrong("IPv4 addresses, as in 192.0.2.1,192.0.2.2"))?;
             }
-            Setting::Servers | Setting::Vip => {}
+            Setting::Servers | Setting::Vip | Setting::Image => {}
             Setting::Check => spec.check = value.map(str::to_owned),
             Setting::ProxyProtocol => spec.proxy_protocol = switch()?,
             Setting::Log => spec.log = switch()?,

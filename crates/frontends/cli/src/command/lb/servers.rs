@@ -1,9 +1,10 @@
-//! The servers and the floating IP of a load balancer.
+//! The servers, the image and the floating IP of a load balancer.
 
 use crate::managed_service::placement::MultiServerSpec;
 use api::{
     Name,
     resource::{Lb, Vip},
+    spec::ImageRef,
 };
 
 impl MultiServerSpec for Lb {
@@ -21,5 +22,9 @@ impl MultiServerSpec for Lb {
             self.publish_ports();
         }
         self.vip = vip;
+    }
+
+    fn set_image(&mut self, image: ImageRef) {
+        self.image = Some(image);
     }
 }

@@ -91,6 +91,7 @@ pub(super) fn default_network(state: &ClusterState) -> Option<Record> {
         created: cluster.created,
         changed: cluster.created,
         spec: spec.into(),
+        image_changed: None,
         history: Vec::new(),
     })
 }

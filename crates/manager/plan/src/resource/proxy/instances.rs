@@ -40,6 +40,13 @@ pub(crate) fn check(state: &ClusterState, record: &Record, before: Option<&Recor
     servers.iter().try_for_each(|server| container_name(&record.name, servers, server).map(drop))
 }
 
+/// Returns a number of restarts that grows with each change of a proxy's image, because an agent restarts a container only for a
+/// higher number. It grows by at least two, since a web server adds one that it may take away again.
+fn image_restarts(record: &Record) -> u32 {
+    let seconds = record.image_changed.map_or(0, |at| at.since(record.created).duration().as_secs() + 1);
+    u32::try_from(2 * seconds).unwrap_or(u32::MAX)
+}
+
 /// Returns one container for each of the resource's servers that is still in the cluster. If all servers have left, all
 /// containers are kept, so that their waiting status shows the reason.
 pub(crate) fn containers(state: &ClusterState, record: &Record, mut template: PodTemplate) -> Vec<ContainerSpec> {
@@ -49,7 +56,8 @@ pub(crate) fn containers(state: &ClusterState, record: &Record, mut template: Po
     let has_member = servers.iter().any(is_member);
     let container = |server: &Name| {
         let name = container_name(&record.name, servers, server).ok()?;
-        Some(ContainerSpec { name, server: Some(server.clone()), ..container_spec(record, template.clone()) })
+        let restarts = image_restarts(record);
+        Some(ContainerSpec { name, server: Some(server.clone()), restarts, ..container_spec(record, template.clone()) })
     };
     servers.iter().filter(|server| is_member(server) || !has_member).filter_map(container).collect()
 }

@@ -88,8 +88,9 @@ fn config_dir(spec: &Lb, https: Https<'_>, pool: &[Member]) -> ConfigDir {
     }
 }
 
+/// Returns the job of a balancer without named servers. It is created anew with each image, which replaces its instance.
 fn job(record: &Record, template: PodTemplate) -> JobSpec {
-    JobSpec::new(record.name.clone(), template, record.created)
+    JobSpec::new(record.name.clone(), template, record.image_changed.unwrap_or(record.created))
 }
 
 /// Converts a backend address into a target for kernel forwarding. Only containers qualify, because the client's source address

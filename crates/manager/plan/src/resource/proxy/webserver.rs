@@ -41,7 +41,8 @@ pub fn expand(resolver: &Resolver<'_>, record: &Record, spec: &Webserver) -> Exp
     // Another one mounts the identity socket.
     let restarts = 1 + u32::from(identity);
     let containers = instances::containers(resolver.cluster_state(), record, template);
-    out.containers.extend(containers.into_iter().map(|container| ContainerSpec { restarts, ..container }));
+    let restarted = |own: ContainerSpec| ContainerSpec { restarts: own.restarts.saturating_add(restarts), ..own };
+    out.containers.extend(containers.into_iter().map(restarted));
     out
 }
 

@@ -48,7 +48,15 @@ fn assert_effect(report: &DrillReport, object: &str, expected: &str) {
 /// Stores a resource without admission.
 fn insert(world: &mut World, kind: &str, which: &str, spec: Value) {
     let spec: Spec = api::json::from_value(json!({ "kind": kind, "spec": spec })).unwrap();
-    let record = Record { name: name(which), generation: 1, created: world.now, changed: world.now, spec, history: Vec::new() };
+    let record = Record {
+        name: name(which),
+        generation: 1,
+        created: world.now,
+        changed: world.now,
+        spec,
+        image_changed: None,
+        history: Vec::new(),
+    };
     world.state.records.insert(Arc::new(record));
 }
 

@@ -256,7 +256,15 @@ fn servers_that_a_fleet_may_remove_receive_nothing_automatically() {
     for (min, expected) in [(0, "s1 s2"), (1, "s1 s2 s3")] {
         let (timer, world) = (&mut Timer::default(), &mut joined(""));
         let (spec, now) = (Fleet::new("sandbox", min, 3).into(), world.now);
-        let record = Record { name: name("extra"), generation: 1, created: now, changed: now, spec, history: Vec::new() };
+        let record = Record {
+            name: name("extra"),
+            generation: 1,
+            created: now,
+            changed: now,
+            spec,
+            image_changed: None,
+            history: Vec::new(),
+        };
         world.state.records.insert(Arc::new(record));
         check(timer, world, "label s3 roost-fleet=extra");
         assert_eq!(check(timer, world, "tick 60s").as_deref(), Some(expected));

@@ -18,7 +18,15 @@ use std::{collections::BTreeSet, sync::Arc};
 
 /// Adds a resource record without expanding it, so that no containers are created for it.
 fn add_record(world: &mut World, spec: Spec) {
-    let record = Record { name: name("front"), generation: 1, created: world.now, changed: world.now, spec, history: Vec::new() };
+    let record = Record {
+        name: name("front"),
+        generation: 1,
+        created: world.now,
+        changed: world.now,
+        spec,
+        image_changed: None,
+        history: Vec::new(),
+    };
     world.state.records.insert(Arc::new(record));
 }
 

@@ -3,7 +3,7 @@
 use crate::images::defaults::{of_app, of_engine};
 use api::{
     Result,
-    resource::{Secret, Spec, Vip, lb::Engine},
+    resource::{Secret, Spec, Vip, frontend::DEFAULT_IMAGE, lb::Engine},
     spec::ImageRef,
     stack::generated::Generator,
 };
@@ -45,6 +45,14 @@ fn fill(image: &mut ImageRef, stored: Option<&ImageRef>, default: impl FnOnce() 
     Ok(())
 }
 
+/// Like [`fill`], for the image of a proxy. A request may also ask for the default one in place of the stored one.
+fn fill_proxy(image: &mut ImageRef, stored: Option<&ImageRef>, app: &str) -> Result<()> {
+    if image.name == DEFAULT_IMAGE {
+        *image = of_app(app)?;
+    }
+    fill(image, stored, || of_app(app))
+}
+
 /// Replaces each image that a spec omits with that of the stored spec, or else with the default one.
 pub fn fill_images(spec: &mut Spec, stored: Option<&Spec>) -> Result<()> {
     if let Some(vip) = floating_ip(spec) {
@@ -58,8 +66,8 @@ pub fn fill_images(spec: &mut Spec, stored: Option<&Spec>) -> Result<()> {
     };
     match spec {
         Spec::Db(db) => fill(&mut db.image, known, || of_engine(db.engine, None)),
-        Spec::Webserver(webserver) => fill(&mut webserver.image, known, || of_app("nginx")),
-        Spec::Lb(lb) if lb.engine != Engine::L4 => fill(lb.image.get_or_insert_default(), known, || of_app(lb.engine.as_str())),
+        Spec::Webserver(webserver) => fill_proxy(&mut webserver.image, known, "nginx"),
+        Spec::Lb(lb) if lb.engine != Engine::L4 => fill_proxy(lb.image.get_or_insert_default(), known, lb.engine.as_str()),
         _ => Ok(()),
     }
 }

@@ -119,8 +119,10 @@ pub fn next_version(before: Option<&Record>, name: &Name, spec: Spec, generation
         }
         _ => {}
     }
+    let has_other_image = |before: &Record| before.spec.proxy_image() != spec.proxy_image();
     Ok(Record {
         name: name.clone(),
+        image_changed: before.and_then(|before| if has_other_image(before) { Some(now) } else { before.image_changed }),
         history: before.map(|before| history(before, &spec)).unwrap_or_default(),
         generation: version + 1,
         created: before.map_or(now, |before| before.created),

@@ -54,7 +54,7 @@ impl Bed {
         let before = self.cluster.state().records.get(spec.kind(), &name).cloned();
         let (generation, created) = before.map_or((1, changed), |before| (before.generation + 1, before.created));
         let spec = keyring::encrypt_secrets(&self.cluster, spec).unwrap();
-        let record = Record { name, generation, created, changed, spec, history: Vec::new() };
+        let record = Record { name, generation, created, changed, spec, image_changed: None, history: Vec::new() };
         self.cluster.transact(&Actor::system("test"), false, |txn| txn.put(&record)).await.unwrap();
     }
 
