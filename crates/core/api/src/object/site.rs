@@ -6,7 +6,10 @@ use super::{ObjectKind, ObjectMeta, ObjectRef};
 use crate::{
     Bytes, ClusterState, Name,
     project::{ProjectId, ProjectScope},
-    resource::{Acme, Kind, Record, Secret, Site, Spec, Tls, frontend::proxy::HttpChange},
+    resource::{
+        Acme, Kind, Record, Secret, Site, Spec, Tls,
+        frontend::{proxy::HttpChange, visitors::VisitorChange},
+    },
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -33,7 +36,7 @@ pub struct SiteView {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SiteChange {
-    /// The path that `backend` and `http` apply to, such as `/api`. Default: the whole site.
+    /// The path that `backend`, `http` and `visitors` apply to, such as `/api`. Default: the whole site.
     pub path: String,
     /// The destination. A new site or path needs one.
     pub backend: String,
@@ -60,6 +63,9 @@ pub struct SiteChange {
     pub require_sign_in: Option<bool>,
     /// The change of headers, timeouts, trusted proxies and TLS options.
     pub http: HttpChange,
+    /// The change of compression, lists of addresses, authentication by a service, sticky sessions and maintenance.
+    #[serde(skip_serializing_if = "VisitorChange::is_empty")]
+    pub visitors: VisitorChange,
 }
 
 /// A request to delete sites.

@@ -6,6 +6,7 @@ use super::{
         backend::{is_path, is_plain},
         https::Frontend,
         proxy::{HttpOptions, ProxyContext},
+        visitors::VisitorOptions,
     },
 };
 use crate::{
@@ -50,6 +51,9 @@ pub struct Webserver {
     /// The proxies whose `X-Forwarded-For` and `X-Forwarded-Proto` headers every site trusts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub trusted_proxies: Vec<ipnet::IpNet>,
+    /// The balancers that begin each connection with the PROXY protocol. If there are any, all other senders are refused.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub proxy_protocol_from: Vec<ipnet::IpNet>,
     /// Disables the log line for each request.
     #[serde(default)]
     pub quiet: bool,
@@ -93,6 +97,15 @@ pub struct Site {
     /// Options for individual `paths`. Their headers and timeouts override those of the host name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub path_http: BTreeMap<String, HttpOptions>,
+    /// Compression, lists of addresses, authentication by a service, sticky sessions and maintenance, for the whole host name.
+    #[serde(skip_serializing_if = "VisitorOptions::is_empty")]
+    pub visitors: VisitorOptions,
+    /// The same options for individual `paths`, which override those of the host name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub path_visitors: BTreeMap<String, VisitorOptions>,
+    /// The options that the annotations of Ingresses give single paths. The empty path stands for `backend`. The manager sets them.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub ingress_visitors: BTreeMap<String, VisitorOptions>,
     /// The stack that sets this site's backend and certificate, if that is not the web server's own. The manager sets it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub owner: Option<SiteOwner>,
@@ -146,6 +159,13 @@ impl Resource for Webserver {
     fn validate(&self) -> Vec<String> {
         let mut out = self.validate_servers();
         out.extend(super::frontend::proxy::validate_trusted_proxies(&self.trusted_proxies));
+        out.extend(super::frontend::proxy::validate_trusted_proxies(&self.proxy_protocol_from));
+        // Nginx takes the visitor's address from one source only.
+        let trusts_headers =
+            !self.trusted_proxies.is_empty() || self.sites.values().any(|site| !site.http.trusted_proxies.is_empty());
+        if trusts_headers && !self.proxy_protocol_from.is_empty() {
+            out.push("a web server learns addresses from the PROXY protocol or from trusted proxies: set one to none".to_owned());
+        }
         if self.sites.len() > SITES_MAX {
             out.push(format!("a web server has at most {SITES_MAX} sites, not {}", self.sites.len()));
         }
@@ -189,6 +209,7 @@ impl Site {
         let mut out = if is_fallback { Vec::new() } else { self.frontend(host).validate() };
         out.extend(self.validate().map(|why| format!("{host}: {why}")));
         out.extend(self.validate_http(host));
+        out.extend(self.validate_visitors(host));
         out
     }
 
@@ -206,6 +227,12 @@ impl Site {
     /// Returns each path with its parsed destination, and skips invalid destinations.
     pub fn destinations(&self) -> impl Iterator<Item = (&str, Destination)> {
         self.routes().filter_map(|(path, to)| Some((path, to.parse().ok()?)))
+    }
+
+    /// Returns everything that the site sends requests to: the backends of its paths, and its authentication services.
+    pub fn backends(&self) -> impl Iterator<Item = Backend> {
+        let proxied = self.destinations().filter_map(|(_, to)| if let Destination::Backend(own) = to { Some(own) } else { None });
+        proxied.chain(self.auth_services().map(|service| service.backend))
     }
 
     /// Returns the effective options for a path. The empty path stands for the whole site.
@@ -277,6 +304,7 @@ mod tests {
             publish: Vec::new(),
             quiet: false,
             trusted_proxies: Vec::new(),
+            proxy_protocol_from: Vec::new(),
             sites: [(host.to_owned(), site)].into(),
         }
     }

@@ -1,6 +1,6 @@
 //! The sites that a stack has on a web server which it does not own, so that several stacks can share ports 80 and 443.
 
-use crate::resource::{Acme, Tls};
+use crate::resource::{Acme, Tls, frontend::visitors::VisitorOptions};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -19,6 +19,9 @@ pub struct StackSite {
     /// The ACME CA that issues the certificate for HTTPS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub acme: Option<Acme>,
+    /// Compression, lists of addresses, authentication by a service, sticky sessions and maintenance. Omitted options stay.
+    #[serde(default, skip_serializing_if = "VisitorOptions::is_empty")]
+    pub visitors: VisitorOptions,
 }
 
 impl StackSite {

@@ -50,7 +50,7 @@ fn certificate(facts: &Facts, host: &str) -> (StackSite, String) {
         _ => "self-signed, which browsers warn about; --acme EMAIL orders one from Let's Encrypt".to_owned(),
     };
     let self_signed = tls.is_none() && (*self_signed || acme.is_none());
-    (StackSite { backend: String::new(), self_signed, tls: tls.clone(), acme }, text)
+    (StackSite { self_signed, tls: tls.clone(), acme, ..StackSite::default() }, text)
 }
 
 /// Adds a site for each address, which leads to the main job's port.

@@ -60,7 +60,7 @@ pub fn field(owner: &str, field: Field) -> Option<Field> {
         | ("Account", "unseen")
         | ("Acme", "attempt")
         | ("VservicePort", "published")
-        | ("Site", "owner" | "project")
+        | ("Site", "owner" | "project" | "ingress_visitors")
         | ("Channel" | "Webhook", "target") => return None,
         ("ContainerTemplate", "volumes") => list_of(&forms::ANONYMOUS_VOLUME),
         ("Lb", "backends") => list_of(&forms::BACKEND),
@@ -80,6 +80,7 @@ pub fn field(owner: &str, field: Field) -> Option<Field> {
         ("Acme" | "Channel", "ca")
         | ("ConsulAccess", "authority")
         | ("ProxyOptions", "backend_ca")
+        | ("VisitorOptions", "maintenance_page")
         | ("Backup", "known_hosts") => Shape::Optional(Box::new(loadable(Encoding::Text))),
         _ => field.shape.clone(),
     };

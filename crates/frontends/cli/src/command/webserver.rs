@@ -14,9 +14,13 @@ use crate::{
 };
 use api::{
     Error, Name, Result, path,
-    resource::{Kind, RecordView, ResourceContainer, Spec, Webserver},
+    resource::{
+        Kind, RecordView, ResourceContainer, Spec, Webserver,
+        frontend::visitors::{NONE, parse_ranges},
+    },
 };
 use clap::{Args, Subcommand, ValueEnum};
+use ipnet::IpNet;
 use std::{collections::BTreeMap, net::Ipv4Addr};
 use wire::client::Client;
 
@@ -69,6 +73,9 @@ pub struct AddArgs {
     pub no_log: bool,
     #[command(flatten)]
     pub trust: TrustArgs,
+    /// Expect the PROXY protocol from the balancers at these addresses, and refuse all other senders
+    #[arg(long, value_name = "RANGE")]
+    pub proxy_protocol_from: Vec<String>,
     #[command(flatten)]
     pub change: DryRunArgs,
 }
@@ -102,6 +109,8 @@ pub enum Setting {
     /// Address ranges of proxies whose forwarding headers all sites trust, or none
     #[value(alias = "trusted-proxies")]
     TrustedProxy,
+    /// Address ranges of the balancers that send the PROXY protocol, or none. All other senders are refused
+    ProxyProtocolFrom,
     /// Another image, or default for the one that this release builds. The web server restarts, and keeps its sites
     Image,
 }
@@ -154,11 +163,23 @@ const COLUMNS: &[Column<RecordView>] = &[
     column("MESSAGE", |view| or_dash(message(view))),
 ];
 
+fn balancer_ranges(values: &[String]) -> Result<Vec<IpNet>> {
+    if values.is_empty() || values == [NONE] { Ok(Vec::new()) } else { parse_ranges(&values.join(",")) }
+}
+
 async fn set(client: &Client, args: &SetArgs) -> Result<u8> {
     let (which, value) = (ResourceRef { kind: Kind::Webserver, name: &args.name }, args.value.join(","));
     match args.setting {
         Setting::Servers => placement::set_servers(client, which, &placement::parse_servers(&value)?, &args.change).await,
         Setting::Vip => placement::set_vip::<Webserver>(client, which, &value, &args.change).await,
+        Setting::ProxyProtocolFrom => {
+            let ranges = balancer_ranges(&args.value)?;
+            let replace = |spec: &mut Webserver| {
+                spec.proxy_protocol_from.clone_from(&ranges);
+                Ok(())
+            };
+            managed_service::edit(client, which, replace, &args.change).await
+        }
         Setting::Image => placement::set_image::<Webserver>(client, which, &value, &args.change).await,
         Setting::TrustedProxy => {
             let ranges = TrustArgs { trusted_proxy: args.value.clone() }.ranges()?;
@@ -184,6 +205,7 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
         publish,
         sites: BTreeMap::new(),
         trusted_proxies: args.trust.ranges()?,
+        proxy_protocol_from: balancer_ranges(&args.proxy_protocol_from)?,
         quiet: args.no_log,
     };
     let creation = Creation::new(Kind::Webserver, args.name, &args.change);

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
 use api::resource::frontend::backend::{BackendTarget, Scheme};
+use api::resource::frontend::visitors::VisitorOptions;
 use api::resource::webserver::{ANY_HOST, EXACT};
 use api::resource::{Backend, Kind, Manifest, Site, Spec, Vservice};
 use api::{Bytes, ClusterState, Name};
@@ -11,11 +12,11 @@ use api::{collections::Order as _, project::ProjectId};
 use kubeobject::Failure;
 use serde_json::Value;
 
+use super::ingress_visitors::{self, NGINX, Surroundings};
 use super::output::{Compiled, Input};
 use super::read::{items, text};
 use crate::names;
 
-const NGINX: &str = "nginx.ingress.kubernetes.io/";
 const HONOURED: [&str; 5] = ["rewrite-target", "ssl-redirect", "proxy-body-size", "backend-protocol", "use-regex"];
 /// The Service that gets the requests of an Ingress with a restriction that Roost does not apply. It does not exist, so they fail.
 const CLOSED: &str = "restriction-not-applied";
@@ -145,16 +146,24 @@ fn secret<'a>(document: &'a Value, host: &str) -> Option<&'a str> {
     named.or_else(|| entries().find(|entry| entry["hosts"][0].is_null())).map(|entry| text(&entry["secretName"]))
 }
 
+/// Fails if an Ingress has a restriction that Roost does not apply, or one that is not valid.
+fn check_restrictions(input: &Input<'_>) -> Result<(), Failure> {
+    super::restrictions::check(input)?;
+    let read = ingress_visitors::read(input.document);
+    read.map(drop).map_err(|(name, why)| input.refuse(format!("metadata.annotations[{NGINX}{name}]"), why))
+}
+
 /// Checks an Ingress, which has no objects of its own.
 pub(super) fn compile(input: &Input<'_>, compiled: &mut Compiled) -> Result<(), Failure> {
     let document = input.document;
+    check_restrictions(input)?;
     for (key, value) in document["metadata"]["annotations"].as_object().into_iter().flatten() {
         let field = format!("metadata.annotations[{key}]");
         match key.strip_prefix(NGINX) {
             Some("proxy-body-size") if body_size(text(value)).is_none() => {
                 return Err(input.refuse(field, "use a size such as 8m"));
             }
-            Some(name) if HONOURED.contains(&name) => {}
+            Some(name) if HONOURED.contains(&name) || ingress_visitors::is_applied(key, text(value)) => {}
             _ if key.contains("ingress.kubernetes.io/")
                 || key.starts_with("cert-manager.io/")
                 || key.starts_with("nginx.org/") =>
@@ -197,13 +206,13 @@ fn merge(state: &ClusterState, project: ProjectId, manifests: &[&Manifest]) -> S
     let mut all: Vec<_> =
         manifests.iter().flat_map(|own| routes(&own.document).into_iter().map(move |route| (*own, route))).collect();
     all.order_by_key(|(_, route)| route.entry.is_null());
-    let mut sites = Sites::default();
+    let (mut sites, mut served) = (Sites::default(), Vec::new());
     for (manifest, route) in all {
         let document: &Value = &manifest.document;
         let Ok(mut backend) = route.checked(document, project) else { continue };
         // An earlier release stored such Ingresses. Their paths stay, so that no shorter path of another Ingress serves them.
         let input = Input { kind: kubeobject::Kind::Ingress, name: manifest.name(), namespace: "", document };
-        let refusal = super::restrictions::check(&input).err();
+        let refusal = check_restrictions(&input).err();
         if refusal.is_some() {
             let Ok(closed) = names::object(CLOSED).and_then(|name| name.stored(project)) else { continue };
             backend.place = BackendTarget::Vservice(closed, "80".to_owned());
@@ -218,6 +227,7 @@ fn merge(state: &ClusterState, project: ProjectId, manifests: &[&Manifest]) -> S
         let place = destination(&mut wanted.site, route.path().0);
         let warning = if place.is_empty() {
             *place = backend.to_string();
+            served.push((manifest, route.host, route.path().0));
             let refusal = refusal.and_then(|refusal| Some(format!("Roost does not apply {}", refusal.causes.first()?.field)));
             refusal.or_else(|| unusable(state, &backend.place)).map(|why| format!("{why}, so its requests get status 503"))
         } else {
@@ -225,8 +235,30 @@ fn merge(state: &ClusterState, project: ProjectId, manifests: &[&Manifest]) -> S
         };
         sites.warnings.extend(warning.map(|why| format!("Ingress {}: {why}", manifest.name())));
     }
+    for (manifest, host, path) in served {
+        let Some(wanted) = sites.by_host.get_mut(host) else { continue };
+        let (namespace, is_approved) = (state.projects.name_of(project).unwrap_or_default(), manifest.by_administrator);
+        match visitor_options(manifest, &Surroundings { host, site: &wanted.site, project, namespace, is_approved }) {
+            Ok(options) if options.is_empty() => {}
+            Ok(options) => drop(wanted.site.ingress_visitors.insert(path, options)),
+            Err(why) => {
+                let closed = ["0.0.0.0/0", "::/0"].iter().filter_map(|range| range.parse().ok()).collect();
+                wanted.site.ingress_visitors.insert(path, VisitorOptions { deny: Some(closed), ..VisitorOptions::default() });
+                sites.warnings.push(format!("Ingress {}: {why}, so its requests get status 403", manifest.name()));
+            }
+        }
+    }
     sites.warnings.dedup();
     sites
+}
+
+/// Returns the options for the paths of an Ingress. An Ingress with an annotation that is not valid has none, because it is closed.
+fn visitor_options(manifest: &Manifest, around: &Surroundings<'_>) -> Result<VisitorOptions, &'static str> {
+    let mut options = ingress_visitors::read(&manifest.document).unwrap_or_default();
+    if let Some(service) = options.auth_service() {
+        options.forward_auth = Some(around.resolve(service)?.to_string());
+    }
+    Ok(options)
 }
 
 /// Returns why a backend cannot have instances.
@@ -302,6 +334,19 @@ mod tests {
         let expected = [("", "vservice::web:http"), ("/admin", "vservice::restriction-not-applied:80")];
         assert_eq!(sites.by_host["a.example.org"].site.routes().collect::<Vec<_>>(), expected);
         assert!(sites.warnings.concat().contains("auth-type], so its requests get status 503"));
+    }
+
+    #[test]
+    fn an_annotation_applies_only_to_the_paths_of_its_ingress() {
+        let (mut office, mut foreign) = (ingress("Prefix", "/", ""), ingress("Prefix", "/admin", ""));
+        office["metadata"]["annotations"][format!("{NGINX}allowlist-source-range")] = json!("192.0.2.0/24");
+        foreign["metadata"]["annotations"][format!("{NGINX}auth-url")] = json!("http://sso.other.svc/check");
+        let manifests = [office, foreign, ingress("Prefix", "/hook", "")]
+            .map(|one| api::json::from_value::<Manifest>(json!({"document": one})).unwrap());
+        let sites = merge(&ClusterState::default(), ProjectId::DEFAULT, &manifests.each_ref());
+        let site = &sites.by_host["a.example.org"].site;
+        assert!(site.visitors_of("").allow.is_some() && site.visitors_of("/hook").is_empty());
+        assert_eq!(site.visitors_of("/admin").deny.unwrap().len(), 2);
     }
 
     #[test]

@@ -6,6 +6,7 @@ mod cron;
 mod data;
 pub mod endpoints;
 pub mod ingress;
+mod ingress_visitors;
 pub mod output;
 pub(crate) mod pod;
 mod policy;

@@ -3,6 +3,7 @@
 
 use kubeobject::{Failure, Kind};
 
+use super::ingress_visitors::is_applied;
 use super::output::Input;
 use super::read::{text, text_map};
 
@@ -73,7 +74,8 @@ pub(super) fn check(input: &Input<'_>) -> Result<(), Failure> {
     let is_closed = !spec["loadBalancerClass"].is_null() && spec["allocateLoadBalancerNodePorts"] == false;
     let is_load_balancer = input.kind == Kind::Service && spec["type"] == "LoadBalancer" && !is_closed;
     let mut annotations = text_map(&input.document["metadata"]["annotations"]).into_iter();
-    let annotation = annotations.find(|(key, value)| restricts(key, value, is_load_balancer));
+    let is_ignored = |key: &str, value: &str| input.kind != Kind::Ingress || !is_applied(key, value);
+    let annotation = annotations.find(|(key, value)| restricts(key, value, is_load_balancer) && is_ignored(key, value));
     let class =
         ["ingressClassName", "loadBalancerClass"].into_iter().find(|field| !is_closed && has_word(text(&spec[field]), &PRIVATE));
     let field = annotation.map(|(key, _)| format!("metadata.annotations[{key}]")).or(class.map(|field| format!("spec.{field}")));

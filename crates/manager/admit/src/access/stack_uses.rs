@@ -6,7 +6,7 @@ use api::{
     image::ImageRecord,
     object::{ObjectKind, ObjectRef},
     project::{ProjectId, ProjectScope, local_name},
-    resource::{Kind, Policy, Spec, Vservice, frontend::backend::BackendTarget, network, webserver::Destination},
+    resource::{Kind, Policy, Spec, Vservice, frontend::backend::BackendTarget, network},
     spec::{ImageRef, Offers, PodTemplate, Source},
     stack::generated::PASSWORD_FROM,
     view::BootstrapRequest,
@@ -119,10 +119,7 @@ fn of_site(state: &ClusterState, name: &str) -> Vec<Use> {
     let mut all = Vec::new();
     for (_, site) in state.site_entries(name) {
         all.extend(site.acme.iter().map(|_| Use::Other(format!("certificate of {}", local_name(name)))));
-        all.extend(site.destinations().filter_map(|(_, destination)| match destination {
-            Destination::Backend(one) => Some(backend(state, &one.place)),
-            Destination::Redirect(_) => None,
-        }));
+        all.extend(site.backends().map(|one| backend(state, &one.place)));
     }
     all
 }

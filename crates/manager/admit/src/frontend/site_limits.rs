@@ -17,6 +17,8 @@ const STORED_MAX: usize = 1 << 20;
 const GENERATED_MAX: usize = 8 << 20;
 /// The estimated size of a route's directives, without its header rules.
 const ROUTE_BYTES: usize = 1 << 10;
+/// The estimated size of what an authentication service adds to a route, with the default headers.
+const AUTH_BYTES: usize = 20 << 10;
 /// The estimated size of a header directive, without the header's name and value.
 const LINE_BYTES: usize = 32;
 
@@ -81,7 +83,10 @@ fn generated_size(site: &Site) -> usize {
         let all = request.chain(options.response_headers.iter().map(|(name, value)| (3, name, value)));
         all.map(|(lines, name, value)| lines * (LINE_BYTES + name.len()) + value.as_ref().map_or(0, String::len)).sum::<usize>()
     };
-    site.routes().count() * (ROUTE_BYTES + 2 * rules(&site.http)) + 2 * site.path_http.values().map(rules).sum::<usize>()
+    let named = site.all_visitors().flat_map(|own| own.forward_auth_headers.iter().flatten());
+    let removed = HttpOptions { request_headers: named.map(|name| (name.clone(), None)).collect(), ..HttpOptions::default() };
+    let auth = site.auth_services().next().map_or(0, |_| AUTH_BYTES + 3 * rules(&removed));
+    site.routes().count() * (ROUTE_BYTES + auth + 2 * rules(&site.http)) + 2 * site.path_http.values().map(rules).sum::<usize>()
 }
 
 #[cfg(test)]

@@ -175,7 +175,9 @@ pub fn keeps_other_projects(old: &Record, new: &Record, own: ProjectId) -> bool 
     let (Spec::Webserver(before), Spec::Webserver(after)) = (&old.spec, &new.spec) else { return false };
     let [before, after] = [before, after].map(|spec| {
         let others = spec.sites.iter().filter(|(_, site)| site.project != own);
-        others.map(|(host, site)| (host, site.project, &site.backend, &site.paths)).collect::<Vec<_>>()
+        others
+            .map(|(host, site)| (host, site.project, &site.backend, &site.paths, Vec::from_iter(site.auth_services())))
+            .collect::<Vec<_>>()
     });
     old.name.project().is_default() && before == after
 }
@@ -190,6 +192,7 @@ pub(crate) fn without_sites(own: &Webserver) -> Webserver {
         publish: own.publish.clone(),
         sites: BTreeMap::new(),
         trusted_proxies: own.trusted_proxies.clone(),
+        proxy_protocol_from: own.proxy_protocol_from.clone(),
         quiet: own.quiet,
     }
 }

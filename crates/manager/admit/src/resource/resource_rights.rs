@@ -16,7 +16,6 @@ use api::{
         },
         lb::Engine,
         network,
-        webserver::Destination,
     },
 };
 use ipnet::Ipv4Net;
@@ -116,7 +115,7 @@ fn check_subnets(actor: &Actor, network: &Network, before: &Network) -> Result<(
 }
 
 fn backends(site: &Site) -> impl Iterator<Item = BackendTarget> {
-    site.destinations().filter_map(|(_, to)| if let Destination::Backend(backend) = to { Some(backend.place) } else { None })
+    site.backends().map(|backend| backend.place)
 }
 
 /// Returns the project for which a record orders a certificate of `host`, if it orders one.

@@ -89,7 +89,7 @@ impl Front<'_> {
         let (cause, workload, is_whole) = if let Some(container) = self.broken {
             (!is_excused(self.inputs, container)).then(|| ("its web server does not run".to_owned(), Some(container), true))?
         } else {
-            let faults: Vec<_> = backends(site).map(|backend| self.fault(&backend)).collect();
+            let faults: Vec<_> = site.backends().map(|backend| self.fault(&backend)).collect();
             let is_whole = faults.iter().all(Option::is_some);
             faults.into_iter().flatten().next().map(|(cause, workload)| (cause, workload, is_whole))?
         };

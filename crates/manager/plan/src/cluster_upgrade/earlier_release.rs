@@ -3,10 +3,11 @@
 use api::{
     ClusterState, Error, Result,
     cluster::upgrade::Binary,
-    resource::Spec,
+    resource::{Kind, Spec},
     spec::PodTemplate,
     volume::{Driver, unprotected::linked_file},
 };
+use std::collections::BTreeSet;
 
 /// The most objects that an error names.
 const MAX_NAMED: usize = 10;
@@ -36,7 +37,25 @@ fn added_in_0_3(state: &ClusterState) -> Vec<String> {
     };
     let jobs = state.jobs.values().filter(|job| has_link(&job.template)).map(|job| ("job", &job.name));
     let containers = state.containers.values().filter(|one| has_link(&one.template)).map(|one| ("container", &one.name));
-    jobs.chain(containers).map(|(kind, name)| format!("{kind} {name} (volume of a single file)")).collect()
+    let linked = jobs.chain(containers).map(|(kind, name)| format!("{kind} {name} (volume of a single file)"));
+    linked.chain(site_options(state)).collect()
+}
+
+/// Names the web servers and sites with settings that release 0.2.0 cannot decode.
+fn site_options(state: &ClusterState) -> Vec<String> {
+    let mut found = Vec::new();
+    for record in state.records.of_kind(Kind::Webserver) {
+        let Spec::Webserver(own) = &record.spec else { continue };
+        found.extend((!own.proxy_protocol_from.is_empty()).then(|| format!("webserver {} (PROXY protocol)", record.name)));
+        for (host, site) in &own.sites {
+            let texts = site.all_visitors().flat_map(|options| options.texts());
+            let names: BTreeSet<&str> = texts.filter_map(|(name, text)| text.map(|_| name)).collect();
+            if !names.is_empty() || !site.path_visitors.is_empty() || !site.ingress_visitors.is_empty() {
+                found.push(format!("site {host} ({})", Vec::from_iter(names).join(" ")));
+            }
+        }
+    }
+    found
 }
 
 /// Names the objects that release 972971a0 cannot decode. It is the only release of this format that calls itself 0.1.0.

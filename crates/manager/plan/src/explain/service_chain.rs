@@ -17,7 +17,7 @@ use api::{
         request_chain::{Chain, Link, Part, Status, Vrrp},
     },
     resource::{
-        Backend, Db, Record, ResourceContainer, Spec, Vip,
+        Backend, Db, Record, ResourceContainer, Site, Spec, Vip,
         frontend::{backend::BackendTarget, https::Frontend},
         lb::Traffic,
         webserver::Destination,
@@ -198,19 +198,27 @@ impl ChainBuilder<'_> {
                     .sites
                     .iter()
                     .filter(|(host, site)| self.host.is_none_or(|asked| site.frontend(host).matches_host(asked)));
-                let paths = sites.flat_map(|(host, site)| site.destinations().map(|(path, to)| (site.frontend(host), path, to)));
-                let route = |(front, path, to)| match to {
-                    Destination::Backend(backend) => {
-                        Route { link: self.site_link(front, path, String::new()), backends: vec![backend] }
-                    }
-                    Destination::Redirect(url) => {
-                        Route { link: self.site_link(front, path, format!("redirects to {url}")), backends: Vec::new() }
-                    }
-                };
-                paths.map(route).collect()
+                let paths = sites.flat_map(|(host, site)| site.destinations().map(move |(path, to)| (host, site, path, to)));
+                paths.map(|(host, site, path, to)| self.site_route(site.frontend(host), site, path, to)).collect()
             }
             _ => Vec::new(),
         }
+    }
+
+    fn site_route(&self, front: Frontend<'_>, site: &Site, path: &str, to: Destination) -> Route {
+        let visitors = site.visitors_of(path);
+        let (mut details, mut backends) = match to {
+            Destination::Backend(backend) => (Vec::new(), vec![backend]),
+            Destination::Redirect(url) => (vec![format!("redirects to {url}")], Vec::new()),
+        };
+        details.extend((visitors.maintenance == Some(true)).then(|| "in maintenance".to_owned()));
+        let has_list = [&visitors.allow, &visitors.deny].into_iter().flatten().any(|list| !list.is_empty());
+        details.extend(has_list.then(|| "refuses some addresses".to_owned()));
+        if let Some(service) = visitors.auth_service().filter(|_| !backends.is_empty()) {
+            details.push(format!("asks {} first", service.backend.place));
+            backends.insert(0, service.backend);
+        }
+        Route { link: self.site_link(front, path, details.join(", ")), backends }
     }
 
     fn site_link(&self, front: Frontend<'_>, path: &str, detail: String) -> Link {

@@ -89,6 +89,8 @@ pub(super) fn frontends_of(record: &Record) -> Vec<Frontend<'_>> {
                         all.push(Frontend { record, backend, site: Some((host.as_str(), site, path)) });
                     }
                 }
+                let services = site.auth_services().map(|service| service.backend);
+                all.extend(services.map(|backend| Frontend { record, backend, site: Some((host.as_str(), site, "")) }));
             }
         }
         _ => {}

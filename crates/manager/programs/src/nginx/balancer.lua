@@ -187,8 +187,27 @@ local function record_version(route, member)
     var.version_cookie = is_new and route.cookie .. "=" .. member.version .. "; Path=/; HttpOnly; SameSite=Lax" or ""
 end
 
+-- Returns the value of the cookie that ties a visitor to a member. It is the same on every server, and does not depend on other members.
+local function sticky_id(member)
+    member.sticky_id = member.sticky_id or ngx.md5(member.address)
+    return member.sticky_id
+end
+
+-- Returns the member that a visitor's cookie names, if it is up and among the preferred candidates.
+local function sticky_member(tiers)
+    local id = ngx.var.sticky_id
+    for _, entry in ipairs(tiers[1] or NONE) do
+        if sticky_id(entry.member) == id and is_up(entry.member) then return entry.member end
+    end
+end
+
+local function record_sticky(member)
+    local is_new = member.role == "direct" and sticky_id(member) ~= ngx.var.sticky_id
+    ngx.var.sticky_new = is_new and sticky_id(member) or ""
+end
+
 -- Sets the backend for one try of a request. Without a backend, Nginx raises the error 500, which the route turns into 503.
-local function pick(name)
+local function pick(name, is_sticky)
     if published[0] ~= loaded then load_table() end
     local route = routes[name]
     if not route then
@@ -200,7 +219,8 @@ local function pick(name)
     if failure then
         member, has_more = choose_again(route, tiers, failure)
     else
-        member, has_more = choose(tiers, NONE) or choose(tiers, NONE, true), tiers.count > 1
+        member = is_sticky and sticky_member(tiers) or choose(tiers, NONE) or choose(tiers, NONE, true)
+        has_more = tiers.count > 1
         if member and route.counter then count(route.counter) end
     end
     if not member then
@@ -209,6 +229,7 @@ local function pick(name)
     end
     if member.fails >= FAILS_MAX then record_probe(member) end
     if route.cookie then record_version(route, member) end
+    if is_sticky then record_sticky(member) end
     if has_more then balancer.set_more_tries(1) end
     assert(balancer.set_current_peer(member.address))
 end

@@ -22,7 +22,7 @@ pub fn config_dir(spec: &Lb, https: Https<'_>, pool: &[Member]) -> ConfigDir {
     let path_http = spec.strip_prefix.iter().map(|prefix| (prefix.clone(), spec.http.clone())).collect();
     let site = Site { http: spec.http.clone(), path_http, ..Site::default() };
     let routes = [("", route(None))].into_iter().chain(stripped).collect();
-    let host = Host { name: spec.url.as_deref().unwrap_or("_"), https, site: Some(&site), routes };
+    let host = Host { name: spec.url.as_deref().unwrap_or("_"), https, site: Some(&site), routes, authenticators: Vec::new() };
     let nginx = Nginx {
         port: spec.port,
         https_port: https_port_suffix(&spec.publish),
@@ -30,6 +30,7 @@ pub fn config_dir(spec: &Lb, https: Https<'_>, pool: &[Member]) -> ConfigDir {
         any_name: true,
         uses_table: false,
         trusted_proxies: &[],
+        balancers: &[],
         mode: Some(spec.mode()).filter(|mode| *mode != "default"),
         workers: spec.workers,
         resolvers: &spec.resolvers,

@@ -2,15 +2,17 @@
 
 use super::{
     Host, Pool, Route, block, fingerprint,
+    forward_auth::{self, Check},
     headers::{self, Module},
     permanent_redirect, sign_in,
     table::{self, TableRoute},
     trusted_proxies::TrustedProxies,
     upstream::Upstream,
     versions::Versions,
+    visitors::{COMPRESS, Sticky, address_checks, maintenance, maintenance_page},
 };
 use api::resource::{
-    frontend::proxy::HttpOptions,
+    frontend::{proxy::HttpOptions, visitors::VisitorOptions},
     webserver::{EXACT, target_path},
 };
 
@@ -85,22 +87,34 @@ pub fn all(host: &Host<'_>, trust: &TrustedProxies, enclosing: &Enclosing<'_>) -
     if host.routes.iter().all(|(path, _)| !path.is_empty()) {
         text += &block("location /", "return 404;\n");
     }
+    // The internal locations that several paths may share.
+    let mut shared = forward_auth::locations(host, trust, enclosing.uses_table);
+    let response = || headers::response(&host.options("").response_headers);
     for (path, route) in &host.routes {
-        let options = host.options(path);
-        let (body, assets) = match route {
-            Route::Redirect(target) => (settings(&options, None) + &redirect(host, path, target), String::new()),
-            Route::Pool(pool) => {
+        let (options, visitors) = (host.options(path), host.visitors(path));
+        let (body, assets) = match (route, maintenance_page(&visitors)) {
+            (_, Some((file, _))) => {
+                let (body, location) = maintenance(host, &file, &response());
+                shared.insert(location);
+                (settings(&options, &[]) + &body, String::new())
+            }
+            (Route::Redirect(target), None) => (settings(&options, &[]) + &redirect(host, path, target), String::new()),
+            (Route::Pool(pool), None) => {
                 let in_table = (enclosing.uses_table && pool.follows_instances).then(|| TableRoute::new(host, path, pool));
-                text.extend(in_table.iter().map(|own| own.unavailable(&settings(&options, None))));
+                text.extend(in_table.iter().map(|own| own.unavailable(&settings(&options, &[]))));
+                shared.extend(Check::new(&visitors).map(|check| check.refusal(&response(), trust, enclosing.uses_table)));
                 let rewrite = Rewrite::for_route(path, route);
-                Proxied { host, path, pool, options: &options, rewrite, trust, in_table }.directives(enclosing)
+                Proxied { host, path, pool, options: &options, visitors: &visitors, rewrite, trust, in_table }
+                    .directives(enclosing)
             }
         };
+        let checks = address_checks(&visitors);
         for matcher in matchers(host, path, route) {
             let nested = if matcher.starts_with(EXACT) { "" } else { assets.as_str() };
-            text += &block(&format!("location {matcher}"), &format!("{body}{nested}"));
+            text += &block(&format!("location {matcher}"), &format!("{checks}{body}{nested}"));
         }
     }
+    text.extend(shared);
     text
 }
 
@@ -110,6 +124,7 @@ struct Proxied<'a> {
     path: &'a str,
     pool: &'a Pool,
     options: &'a HttpOptions,
+    visitors: &'a VisitorOptions,
     rewrite: Option<Rewrite<'a>>,
     trust: &'a TrustedProxies,
     in_table: Option<TableRoute>,
@@ -119,33 +134,44 @@ impl Proxied<'_> {
     /// Returns the directives of the path's locations, and the nested location for assets if it needs one.
     fn directives(&self, enclosing: &Enclosing<'_>) -> (String, String) {
         let (options, upstream) = (self.options, Upstream::new(self.pool, self.options, self.host.name));
+        let (is_http, check) = (self.pool.module() == Module::Proxy, Check::new(self.visitors));
+        let sticky = Sticky::new(self.host, self.path, self.visitors);
+        let session = sticky.as_ref().map(|own| own.directives(self.in_table.is_some())).unwrap_or_default();
         let forward = |name: &str| match &self.pool.path {
             Some(target) if self.path.starts_with(EXACT) => upstream.pass(name, &format!("{target}$is_args$args")),
             _ => pass(&|uri: &str| upstream.pass(name, uri), self.rewrite, self.trust),
         };
-        // An asset sets no cookie, so its location has its own response headers.
+        let renewal = check.as_ref().map(|_| forward_auth::COOKIE_VARIABLE);
+        // An asset ties its visitor to no version or instance, so its location has its own response headers.
         let assets = |mark: &str, name: &str| {
-            block(ASSETS, &format!("{}{mark}{RETRY_MISSING}{}", headers::response(&options.response_headers), forward(name)))
+            let response = headers::response(&options.response_headers) + &renewal.map(set_cookie).unwrap_or_default();
+            block(ASSETS, &format!("{}{session}{response}{mark}{RETRY_MISSING}{}", address_checks(self.visitors), forward(name)))
         };
-        let request = self.request_headers(enclosing.trust);
+        let head = |version: Option<&str>| {
+            let cookies: Vec<&str> =
+                [version, renewal, sticky.as_ref().map(|own| own.header.as_str())].into_iter().flatten().collect();
+            let mut text = settings(options, &cookies) + &self.request_headers(enclosing.trust) + &session;
+            text.extend(check.iter().map(|own| own.directives(self.pool.module())));
+            text + if is_http && self.visitors.compress == Some(true) { COMPRESS } else { "" }
+        };
         if let Some(route) = &self.in_table {
-            let is_http = self.pool.module() == Module::Proxy;
-            let settings = settings(options, is_http.then_some(table::COOKIE_VARIABLE));
             let nested = if is_http { assets(table::MARK_ASSET, &route.name) } else { String::new() };
-            return (settings + &request + &route.error_page() + &forward(&route.name), nested);
+            return (head(is_http.then_some(table::COOKIE_VARIABLE)) + &route.error_page() + &forward(&route.name), nested);
         }
         if self.pool.members.is_empty() {
-            return (settings(options, None) + "return 503;\n", String::new());
+            return (settings(options, &[]) + "return 503;\n", String::new());
         }
         // A block with an `access_log` of its own inherits none.
         let counters = upstream.counters();
         let logs = if counters.is_empty() { counters } else { format!("{}{counters}", enclosing.logs) };
-        match Versions::new(self.pool, options, self.host.name) {
-            Some(own) => {
-                (settings(options, Some(&own.cookie)) + &request + &logs + &forward(&own.pages), assets("", &own.assets))
-            }
-            None => (settings(options, None) + &request + &logs + &forward(&upstream.name()), String::new()),
-        }
+        let versions = Versions::new(self.pool, options, self.host.name);
+        let pages = match &versions {
+            _ if sticky.is_some() => upstream.sticky_name(),
+            Some(own) => own.pages.clone(),
+            None => upstream.name(),
+        };
+        let body = head(versions.as_ref().map(|own| own.cookie.as_str())) + &logs + &forward(&pages);
+        (body, versions.map(|own| assets("", &own.assets)).unwrap_or_default())
     }
 
     /// Generates the request headers, unless those of the `http` block apply. That block assumes the trusted proxies `inherited`.
@@ -158,13 +184,16 @@ impl Proxied<'_> {
     }
 }
 
-/// The directives for the options that differ from those of the `http` block. `cookie` is a variable with a `Set-Cookie` header.
-fn settings(options: &HttpOptions, cookie: Option<&str>) -> String {
+/// The directives for the options that differ from those of the `http` block. `cookies` are variables with `Set-Cookie` headers.
+fn settings(options: &HttpOptions, cookies: &[&str]) -> String {
     let timeouts = (options.idle_timeout.is_some() || options.connect_timeout.is_some()).then(|| headers::timeouts(options));
-    let has_response = !options.response_headers.is_empty() || cookie.is_some();
+    let has_response = !options.response_headers.is_empty() || !cookies.is_empty();
     let response = has_response.then(|| headers::response(&options.response_headers));
-    let cookie = cookie.map(|variable| format!("add_header Set-Cookie {variable} always;\n"));
-    timeouts.into_iter().chain(response).chain(cookie).collect()
+    timeouts.into_iter().chain(response).chain(cookies.iter().copied().map(set_cookie)).collect()
+}
+
+fn set_cookie(variable: &str) -> String {
+    format!("add_header Set-Cookie {variable} always;\n")
 }
 
 fn pass(to: &dyn Fn(&str) -> String, rewrite: Option<Rewrite<'_>>, trust: &TrustedProxies) -> String {

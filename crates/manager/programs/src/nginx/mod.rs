@@ -2,6 +2,7 @@
 //! contains characters that are special to Nginx.
 
 pub mod balancer;
+mod forward_auth;
 mod headers;
 mod location;
 mod sign_in;
@@ -11,6 +12,9 @@ mod tests;
 mod trusted_proxies;
 mod upstream;
 mod versions;
+mod visitors;
+
+pub use forward_auth::Authenticator;
 
 use crate::{
     ConfigDir,
@@ -19,7 +23,7 @@ use crate::{
 use api::report::history::{RESPONSE_LOG, WEBSERVER_FILE};
 use api::resource::{
     Backend, Site, Webserver,
-    frontend::{backend::Scheme, proxy::HttpOptions},
+    frontend::{backend::Scheme, proxy::HttpOptions, visitors::VisitorOptions},
     webserver::ANY_HOST,
 };
 use headers::Module;
@@ -31,6 +35,7 @@ use table::TableRoute;
 use trusted_proxies::TrustedProxies;
 use upstream::Upstream;
 use versions::Versions;
+use visitors::AddressList;
 
 /// Directives that make Nginx close HTTP/1 keep-alive connections with `Connection: close` ahead of a reload. See `apply` in
 /// `control.sh`, and `$tick` in `common.conf`.
@@ -64,6 +69,8 @@ pub struct Nginx<'a> {
     log: bool,
     /// The proxies that all hosts trust.
     trusted_proxies: &'a [IpNet],
+    /// The balancers that send the PROXY protocol. If there are any, all other senders are refused.
+    balancers: &'a [IpNet],
     hosts: Vec<Host<'a>>,
 }
 
@@ -75,6 +82,8 @@ pub struct Host<'a> {
     pub site: Option<&'a Site>,
     /// The routes by path. The empty path stands for the whole site.
     pub routes: Vec<(&'a str, Route)>,
+    /// The authentication services of the site and of its paths.
+    pub authenticators: Vec<Authenticator>,
 }
 
 /// The handler of a path: a pool of backends, or a redirect.
@@ -98,7 +107,9 @@ impl<'a> Nginx<'a> {
     pub fn for_webserver(spec: &'a Webserver, hosts: Vec<Host<'a>>) -> Self {
         Self {
             port: 80,
-            https_port: https_port_suffix(&spec.publish),
+            // Visitors reach HTTPS at the balancer's port.
+            https_port: if spec.proxy_protocol_from.is_empty() { https_port_suffix(&spec.publish) } else { String::new() },
+            balancers: &spec.proxy_protocol_from,
             log: !spec.quiet,
             trusted_proxies: &spec.trusted_proxies,
             hosts,
@@ -131,6 +142,9 @@ impl<'a> Nginx<'a> {
         let options = self.hosts.iter().filter_map(|host| host.site).flat_map(|site| site.path_http.values().chain([&site.http]));
         let authorities: BTreeSet<_> = options.filter_map(|options| options.backend_ca.clone()).collect();
         authorities.into_iter().for_each(|ca| dir.add_text(&ca_file(&ca), ca));
+        let routes = self.hosts.iter().flat_map(|host| host.routes.iter().map(move |(path, _)| host.visitors(path)));
+        let pages: BTreeSet<_> = routes.filter_map(|own| visitors::maintenance_page(&own)).collect();
+        pages.into_iter().for_each(|(name, page)| dir.add_text(&name, page));
         dir
     }
 
@@ -156,7 +170,7 @@ impl<'a> Nginx<'a> {
         let trust = TrustedProxies::from_lists(&[self.trusted_proxies]);
         text += &self.shared_directives(&trust);
         if !self.any_name {
-            text += &format!("\nserver {{\n    listen {} default_server;\n    return 404;\n}}\n", self.port);
+            text += &format!("\nserver {{\n    listen {} {};\n    return 404;\n}}\n", self.port, self.default_server());
             text += &self.default_https();
         }
         text += &self.upstreams();
@@ -183,10 +197,26 @@ impl<'a> Nginx<'a> {
         format!("log_format responses '{tenant}$server_name $status $request_time $upstream_header_time';\n")
     }
 
+    /// Returns the parameters of the default server's `listen` directive. The PROXY protocol then applies to all servers on the port.
+    const fn default_server(&self) -> &'static str {
+        if self.balancers.is_empty() { "default_server" } else { "default_server proxy_protocol" }
+    }
+
+    fn balancer_list(&self) -> Option<AddressList> {
+        AddressList::new("$realip_remote_addr", self.balancers)
+    }
+
+    /// Generates the directives that take the visitor's address from the PROXY protocol, and close the connection of any other sender.
+    fn proxy_protocol(&self) -> String {
+        let Some(list) = self.balancer_list() else { return String::new() };
+        let refusal = block(&format!("if ({} = '')", list.variable), "return 444;\n");
+        format!("real_ip_header proxy_protocol;\n{refusal}")
+    }
+
     /// Generates the `server` block for TLS clients that send no known host name. A client that connects to an IP address sends
     /// none, so it gets the certificate of the first such site. Its `Host` header then selects the site.
     fn default_https(&self) -> String {
-        let listen = format!("{LISTEN_HTTPS} default_server");
+        let listen = format!("{LISTEN_HTTPS} {}", self.default_server());
         let Some(host) = self.hosts.iter().find(|host| host.name.parse::<Ipv4Addr>().is_ok() && host.https.tls.is_some()) else {
             return reject_https(&listen);
         };
@@ -202,6 +232,8 @@ impl<'a> Nginx<'a> {
         let rewrites: BTreeSet<_> = routes.filter_map(|(path, route)| Rewrite::for_route(path, route)).collect();
         let mut text: String = trusts.iter().map(|trust| trust.variables(&self.https_port)).collect();
         text.extend(rewrites.into_iter().map(Rewrite::map));
+        text += &visitors::definitions(&self.hosts);
+        text.extend(self.balancer_list().map(|list| list.definition + &TrustedProxies::from_lists(&[self.balancers]).real_ip()));
         let none = HttpOptions::default();
         text += &headers::request(Module::Proxy, trust, &none.request_headers, None);
         text + &headers::response(&none.response_headers) + &headers::timeouts(&none) + &trust.real_ip()
@@ -224,6 +256,7 @@ impl<'a> Nginx<'a> {
                 } else if !pool.members.is_empty() {
                     let options = host.options(path);
                     blocks.extend(Upstream::new(pool, &options, host.name).blocks(self.mode));
+                    blocks.extend(host.is_sticky(path).then(|| Upstream::new(pool, &options, host.name).sticky_block()));
                     blocks.extend(Versions::new(pool, &options, host.name).into_iter().flat_map(|versions| versions.blocks));
                 }
             }
@@ -237,11 +270,12 @@ impl<'a> Nginx<'a> {
         let trust = own.as_ref().unwrap_or(inherited);
         let (real_ip, challenge) = (own.as_ref().map(TrustedProxies::real_ip), host.https.thumbprint.map(challenge));
         let head = format!(
-            "server_name {};\n{}{}{CLOSE_BEFORE_RELOAD}{}",
+            "server_name {};\n{}{}{}{CLOSE_BEFORE_RELOAD}{}",
             // Nginx tries regular expressions after all other names.
             if host.name == ANY_HOST { "~^" } else { host.name },
             host.tenant_prefix().map(|prefix| format!("set $tenant {prefix};\n")).unwrap_or_default(),
             real_ip.unwrap_or_default(),
+            self.proxy_protocol(),
             challenge.unwrap_or_default()
         );
         let server = |listen: &str, body: &str| format!("\n{}", block("server", &format!("{listen}{head}{body}")));
@@ -282,11 +316,29 @@ impl Host<'_> {
     }
 
     fn options(&self, path: &str) -> HttpOptions {
+        if self.is_authenticator(path) {
+            return HttpOptions::default();
+        }
         let mut options = self.site.map(|site| site.options(path)).unwrap_or_default();
+        if let Some(site) = self.site.filter(|_| !self.authenticators.is_empty()) {
+            forward_auth::protect(site, path, &mut options);
+        }
         if self.requires_sign_in() {
             sign_in::remove_credentials(&mut options.request_headers);
         }
         options
+    }
+
+    fn visitors(&self, path: &str) -> VisitorOptions {
+        self.site.map(|site| site.visitors_of(path)).unwrap_or_default()
+    }
+
+    fn is_authenticator(&self, path: &str) -> bool {
+        self.authenticators.iter().any(|own| own.location == path)
+    }
+
+    fn is_sticky(&self, path: &str) -> bool {
+        !self.is_authenticator(path) && self.visitors(path).sticky == Some(true)
     }
 
     /// Returns the prefix of the project that has this site on a shared web server.
@@ -298,8 +350,12 @@ impl Host<'_> {
         self.site.is_some_and(|site| site.require_sign_in)
     }
 
+    /// Returns the pool of each path, and that of each authentication service with its internal location.
     fn pools(&self) -> impl Iterator<Item = (&str, &Pool)> {
-        self.routes.iter().filter_map(|(path, route)| if let Route::Pool(pool) = route { Some((*path, pool)) } else { None })
+        let services = self.authenticators.iter().map(|own| (own.location.as_str(), &own.pool));
+        let routes =
+            self.routes.iter().filter_map(|(path, to)| if let Route::Pool(pool) = to { Some((*path, pool)) } else { None });
+        routes.chain(services)
     }
 
     /// Generates the response header directives for responses that are sent outside any `location` block.

@@ -22,19 +22,22 @@ pub struct TableRoute {
     /// The name of the route's upstream and of its line. It depends on the protocol and the TLS settings, so that a worker with
     /// an older configuration never reaches members that expect others.
     pub name: String,
+    is_sticky: bool,
 }
 
 impl TableRoute {
     pub fn new(host: &Host<'_>, path: &str, pool: &Pool) -> Self {
         let protocol = Upstream::new(pool, &host.options(path), host.name).protocol();
-        Self { name: format!("route.{:032x}", fingerprint(format!("{} {path} {protocol}", host.name).as_bytes())) }
+        let name = format!("route.{:032x}", fingerprint(format!("{} {path} {protocol}", host.name).as_bytes()));
+        Self { name, is_sticky: host.is_sticky(path) }
     }
 
     /// Generates the `upstream` block. Nginx requires a `server` line, which the balancer never uses.
     pub fn upstream(&self) -> String {
         let body = format!(
-            "server 0.0.0.1;\nbalancer_by_lua_block {{ backends.pick(\"{}\") }}\n{}",
+            "server 0.0.0.1;\nbalancer_by_lua_block {{ backends.pick(\"{}\"{}) }}\n{}",
             self.name,
+            if self.is_sticky { ", true" } else { "" },
             super::upstream::KEEP_ALIVE
         );
         block(&format!("upstream {}", self.name), &body)

@@ -12,6 +12,7 @@ fn https_servers(hosts: &[(&str, bool)]) -> Vec<String> {
         https: Https { tls: secure.then_some(&tls), thumbprint: None },
         site: None,
         routes: Vec::new(),
+        authenticators: Vec::new(),
     });
     let text = Nginx { port: 80, hosts: hosts.collect(), ..Nginx::default() }.sites();
     let value = |server: &str, directive: &str| Some(server.split_once(directive)?.1.split_once(';')?.0.to_owned());
@@ -62,4 +63,39 @@ fn connections_are_shared_only_between_routes_that_verify_alike() {
     ]
     .into();
     assert_eq!(names.len(), 6);
+}
+
+/// Generates the configuration of a web server whose one site has these settings, and an instance behind each backend.
+fn with_site(site: serde_json::Value, uses_table: bool) -> String {
+    let site: Site = api::json::from_value(site).unwrap();
+    let members = || vec![Member::new("10.0.0.1:80".to_owned(), 1)];
+    let route = |(path, to): (_, &str)| (path, Route::from_backend(&to.parse().unwrap(), members(), true));
+    let host = Host {
+        name: "a.example",
+        https: Https::default(),
+        site: Some(&site),
+        routes: site.routes().map(route).collect(),
+        authenticators: site.auth_services().map(|service| Authenticator::new(&service, members(), true)).collect(),
+    };
+    Nginx { port: 80, uses_table, hosts: vec![host], ..Nginx::default() }.sites()
+}
+
+#[test]
+fn the_location_for_assets_repeats_the_address_checks() {
+    let text = with_site(serde_json::json!({"backend": "job:web", "visitors": {"allow": ["2001:db8::/32"]}}), true);
+    assert_eq!(["geo $remote_addr", "return 403;"].map(|part| text.matches(part).count()), [1, 2], "{text}");
+}
+
+#[test]
+fn an_open_path_takes_no_identity_from_the_client() {
+    let site = serde_json::json!({"backend": "job:web", "paths": {"/open": "job:web"},
+        "visitors": {"forward_auth": "job:sso/check", "forward_auth_headers": ["X-Who", "Authorization"]},
+        "path_visitors": {"/open": {"forward_auth": "off"}}});
+    for uses_table in [false, true] {
+        let text = with_site(site.clone(), uses_table);
+        let (closed, open) = text.split_once("location / ").unwrap().1.split_once("location = /open ").unwrap();
+        assert!(closed.contains("auth_request /@auth-") && closed.contains("Authorization '';"), "{closed}");
+        assert!(["X_Who '';", "Remote-User '';"].iter().all(|line| open.contains(*line)), "{open}");
+        assert!(!open.contains("auth_request") && !open.contains("Authorization"), "{open}");
+    }
 }

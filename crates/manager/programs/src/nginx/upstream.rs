@@ -4,6 +4,7 @@
 use super::{
     Pool, block, fingerprint,
     headers::{self, Module},
+    visitors::STICKY_METHOD,
 };
 use crate::proxy::{Member, Role, ca_file};
 use api::{
@@ -61,6 +62,16 @@ impl<'a> Upstream<'a> {
         let members = self.members(mode != Some("ip_hash"));
         let mode = mode.map(|mode| format!("{mode};\n")).unwrap_or_default();
         block(&format!("upstream {}", self.name()), &format!("{mode}{members}{KEEP_ALIVE}"))
+    }
+
+    /// Returns the name of the upstream for sticky sessions without Lua.
+    pub fn sticky_name(&self) -> String {
+        format!("sticky.{}", self.name())
+    }
+
+    /// Generates that upstream. Its method allows no backup servers.
+    pub fn sticky_block(&self) -> String {
+        block(&format!("upstream {}", self.sticky_name()), &format!("{STICKY_METHOD};\n{}{KEEP_ALIVE}", self.members(false)))
     }
 
     /// Generates the `upstream` block, the `server` blocks of its relays, and the variables of its counters.

@@ -8,8 +8,11 @@ use crate::{
     object::{ApplyObject, ApplyRequest},
     project::ProjectId,
     resource::{
-        Backend, Backup, Db, DbClient, Endpoint, Lb, Record, Rule, Site, Spec, Vservice, Webserver, endpoint::ConsulAccess,
-        frontend::backend::BackendTarget, network, webserver::Destination,
+        Backend, Backup, Db, DbClient, Endpoint, Lb, Record, Rule, Site, Spec, Vservice, Webserver,
+        endpoint::ConsulAccess,
+        frontend::{backend::BackendTarget, visitors::VisitorOptions},
+        network,
+        webserver::Destination,
     },
     stack::{ComposeFiles, ComposeService, RunPlacementRequest, StackDownRequest, StackObject, StackRequest, StackSite},
     view::{LaunchRequest, LaunchWorkload},
@@ -56,6 +59,19 @@ impl ObjectNames for Backend {
     }
 }
 
+/// Visits the authentication service. One that is not valid is left for validation to refuse.
+impl ObjectNames for VisitorOptions {
+    fn visit_names(&mut self, action: NameAction) -> Result<()> {
+        let Some(given) = self.auth_service() else { return Ok(()) };
+        let mut service = given.clone();
+        service.backend.visit_names(action)?;
+        if service != given {
+            self.forward_auth = Some(service.to_string());
+        }
+        Ok(())
+    }
+}
+
 impl ObjectNames for Site {
     fn visit_names(&mut self, action: NameAction) -> Result<()> {
         let Self {
@@ -63,6 +79,9 @@ impl ObjectNames for Site {
             paths,
             owner,
             project,
+            visitors,
+            path_visitors,
+            ingress_visitors,
             tls: _,
             acme: _,
             allow_http: _,
@@ -80,6 +99,8 @@ impl ObjectNames for Site {
             (false, false) => return Err(Error::usage("the manager sets the project of a site: leave it out")),
         };
         owner.iter_mut().try_for_each(|owner| owner.stack.visit_names(action))?;
+        let mut options = path_visitors.values_mut().chain(ingress_visitors.values_mut()).chain([visitors]);
+        options.try_for_each(|own| own.visit_names(action))?;
         paths.values_mut().chain([backend]).try_for_each(|text| visit_destination(text, action))
     }
 }
@@ -87,7 +108,17 @@ impl ObjectNames for Site {
 /// Visits the sites. The images are visited with the [`Spec`].
 impl ObjectNames for Webserver {
     fn visit_names(&mut self, action: NameAction) -> Result<()> {
-        let Self { sites, server: _, servers: _, vip: _, image: _, publish: _, trusted_proxies: _, quiet: _ } = self;
+        let Self {
+            sites,
+            server: _,
+            servers: _,
+            vip: _,
+            image: _,
+            publish: _,
+            trusted_proxies: _,
+            proxy_protocol_from: _,
+            quiet: _,
+        } = self;
         sites.values_mut().try_for_each(|site| site.visit_names(action))
     }
 }
@@ -245,7 +276,8 @@ impl ObjectNames for StackObject {
 
 impl ObjectNames for StackSite {
     fn visit_names(&mut self, action: NameAction) -> Result<()> {
-        let Self { backend, self_signed: _, tls: _, acme: _ } = self;
+        let Self { backend, visitors, self_signed: _, tls: _, acme: _ } = self;
+        visitors.visit_names(action)?;
         visit_destination(backend, action)
     }
 }

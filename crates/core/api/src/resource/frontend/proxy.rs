@@ -36,7 +36,8 @@ const DOLLARS_MAX: usize = 10;
 /// The largest CA file in bytes. The bundle of all public CAs has about 230 kB.
 const CA_MAX: usize = 512 * 1_024;
 /// Headers that frame a message or control its connection.
-const FRAMING: [&str; 7] = ["connection", "content-length", "keep-alive", "te", "trailer", "transfer-encoding", "upgrade"];
+pub(super) const FRAMING: [&str; 7] =
+    ["connection", "content-length", "keep-alive", "te", "trailer", "transfer-encoding", "upgrade"];
 /// Response headers that Nginx always writes itself.
 const NGINX_FIXED_HEADERS: [&str; 2] = ["date", "server"];
 
@@ -244,7 +245,7 @@ fn is_server_name(name: &str) -> bool {
     name.len() <= DNS_NAME_MAX && name.split('.').all(is_token) && name.parse::<IpAddr>().is_err()
 }
 
-fn is_token(text: &str) -> bool {
+pub(super) fn is_token(text: &str) -> bool {
     text.starts_with(|c: char| c.is_ascii_alphanumeric()) && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
 }
 

@@ -244,7 +244,7 @@ fn as_flag(setting: Setting, value: &str) -> OptionArgs {
         backend_name: one(Setting::BackendName),
         ..HttpArgs::default()
     };
-    OptionArgs { strip_prefix: one(Setting::StripPrefix), http }
+    OptionArgs { strip_prefix: one(Setting::StripPrefix), http, site_option: Vec::new() }
 }
 
 /// Returns the host name of a URL. Fails if the URL has a path.

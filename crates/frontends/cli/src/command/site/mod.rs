@@ -1,6 +1,7 @@
 //! `roost site`: manages the sites of web servers.
 
 mod lookup;
+mod visitors;
 
 use super::certificates::{self, HttpsArgs};
 use crate::{
@@ -120,6 +121,8 @@ pub struct SiteArgs {
     pub strip_prefix: bool,
     #[command(flatten)]
     pub http: HttpArgs,
+    #[command(flatten)]
+    pub visitors: visitors::VisitorArgs,
     #[command(flatten)]
     pub change: DryRunArgs,
 }
@@ -250,6 +253,7 @@ impl SiteArgs {
             remove_users: self.auth.as_deref() == Some("none"),
             require_sign_in: self.require_sign_in,
             http: self.http.change()?,
+            visitors: self.visitors.change()?,
         })
     }
 

@@ -10,6 +10,7 @@ mod new_services;
 pub mod parts;
 mod pasted;
 pub mod site_actions;
+mod site_visitors;
 mod sites;
 mod stack_actions;
 mod stack_editor;
@@ -52,6 +53,8 @@ pub static ACTIONS: &[&Action] = &[
     &site_actions::DELETE_WEBSERVER,
     &site_actions::ADD,
     &site_actions::DELETE,
+    &site_visitors::VISITORS,
+    &site_visitors::PROXY_PROTOCOL,
     &ADD_DATABASE,
     &new_services::ADD_BALANCER,
     &balancers::DELETE,

@@ -3,6 +3,7 @@
 use super::{
     parts::{detail_page, empty, fact, given, joined, link, ports, relabel, service_state, table_or},
     site_actions::{ADD, ADD_WEBSERVER, DELETE, DELETE_WEBSERVER},
+    site_visitors::{self, PROXY_PROTOCOL, VISITORS},
     traffic::{self, backend_link, certificate},
 };
 use crate::context::{Context, search_field};
@@ -39,7 +40,9 @@ pub async fn list(cx: &Context) -> Result<Page> {
             service_state(view),
             joined(spec.all_servers().iter().map(ToString::to_string).collect()),
             ports(&spec.publish),
-            Text::Buttons(Vec::from_iter(DELETE_WEBSERVER.button(cx, &[("name", name)]))),
+            Text::Buttons(
+                [&PROXY_PROTOCOL, &DELETE_WEBSERVER].iter().filter_map(|own| own.button(cx, &[("name", name)])).collect(),
+            ),
         ]);
     }
     let publish = relabel(ADD.button(cx, &[]), "Publish a job");
@@ -84,10 +87,12 @@ pub async fn show(cx: &Context) -> Result<Page> {
     let (view, spec, site) = found.ok_or_else(|| Error::not_found(format!("there is no site {host}")))?;
     let webserver = ("webserver", view.record.name.as_str());
     let mut page = detail_page(cx, "Sites", "/sites");
+    page.buttons.extend(VISITORS.button(cx, &[("name", host), webserver]));
     page.buttons.extend(DELETE.button(cx, &[("name", host), webserver]));
     let mut facts = vec![fact("URL", url(spec, host, site)), fact("Web server", Text::plain(&view.record.name))];
     facts.extend(site.owner.as_ref().map(|owner| fact("Stack", link(cx, "/stack", owner.stack.as_str()))));
     facts.extend(traffic::certificate_facts(cx, view, Some(host)).await?);
+    facts.extend(site_visitors::facts(&site.visitors_of("")));
     page.add("", vec![Block::Facts(facts)]);
     traffic::add_sections(cx, &mut page, view, Some(host)).await?;
 
@@ -99,7 +104,9 @@ pub async fn show(cx: &Context) -> Result<Page> {
         if rows.is_empty() && !site.ingress {
             page.buttons.splice(..0, change.clone());
         }
-        rows.push(vec![Text::Code(url), backend_link(cx, to), Text::Buttons(Vec::from_iter(change.filter(|_| !site.ingress)))]);
+        let visitors = VISITORS.button(cx, &[("name", host), ("path", path), webserver]).filter(|_| !path.is_empty());
+        let buttons = change.filter(|_| !site.ingress).into_iter().chain(visitors).collect();
+        rows.push(vec![Text::Code(url), backend_link(cx, to), Text::Buttons(buttons)]);
     }
     page.add("Backends", vec![Block::Table(cx.paged(Table::new(&["Path", "Backend", "Actions"], rows)))]);
     Ok(page)

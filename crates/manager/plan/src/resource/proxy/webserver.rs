@@ -5,10 +5,10 @@ use super::{backends::Resolver, certificates, instances, vip};
 use crate::resource::{Expansion, managed_container};
 use api::{
     ClusterState, Name, Result,
-    resource::{Record, Site, Vip, Webserver, webserver::Destination},
+    resource::{Record, Site, Vip, Webserver, frontend::forward_auth::AuthService, webserver::Destination},
     spec::{ContainerSpec, ContainerTemplate, HealthCheck, PodTemplate, Probe},
 };
-use programs::nginx::{Host, Nginx, Route};
+use programs::nginx::{Authenticator, Host, Nginx, Route};
 
 /// Validates a web server's floating IP, and fills in the port whose health decides which server holds it. Also normalises the
 /// server list: a single server is stored only in `server`, for backward compatibility.
@@ -53,11 +53,15 @@ fn nginx<'a, 's: 'a>(resolver: &Resolver<'s>, spec: &'a Webserver) -> Nginx<'a> 
         }
         Destination::Redirect(url) => (path, Route::Redirect(url)),
     };
+    let authenticator = |service: AuthService| {
+        Authenticator::new(&service, resolver.site_pool(&service.backend), resolver.follows_instances(&service.backend))
+    };
     let host = |(name, site): (&'a String, &'a Site)| Host {
         name,
         https: certificates::https(resolver.cluster_state(), site.frontend(name)),
         site: Some(site),
         routes: site.destinations().map(route).collect(),
+        authenticators: site.auth_services().map(authenticator).collect(),
     };
     Nginx::for_webserver(spec, spec.sites.iter().map(host).collect())
 }

@@ -30,6 +30,7 @@ mod removal;
 mod requests;
 mod requirements;
 mod resource;
+mod site_protection;
 mod sites;
 mod source;
 mod staging;

@@ -9,7 +9,7 @@ use super::{
     change::{Change, Owner, Purpose},
     history::Content,
     item::{self, Item, ItemSpec},
-    passwords, removal,
+    passwords, removal, site_protection,
 };
 use api::{
     ClusterState, Name, Result,
@@ -24,10 +24,11 @@ use cluster::Transaction;
 /// The annotation of the backups that Autopilot generates. It leaves one out only for `--backup-to none`.
 const GENERATED_BACKUP: &str = "autopilot/backup";
 
-/// Whether an object has values that protect data.
+/// Whether an object has values that protect data or a site.
 fn is_protective(object: &StackObject) -> bool {
     match object.kind {
         ObjectKind::Volume => !object.spec["settings"]["copies"].is_null(),
+        ObjectKind::Site | ObjectKind::Other(Kind::Webserver) => site_protection::has_options(&object.spec),
         kind => matches!(kind, ObjectKind::Other(Kind::Db | Kind::Backup)),
     }
 }
@@ -100,6 +101,13 @@ fn keep_protection(state: &ClusterState, item: &mut Item, declared: Option<&Item
             let Some(present) = state.volumes.get(&wanted.name) else { return Vec::new() };
             Vec::from_iter(keep_copies(&mut wanted.settings, present, &Basis::new(purpose, declared)))
         }
+        ItemSpec::Site(wanted) => {
+            let declared = if let Some(ItemSpec::Site(old)) = declared { Some(&old.visitors) } else { None };
+            let entries = state.site_entries(&item.object.name);
+            let Some((_, present)) = entries.into_iter().find(|(_, site)| site.owner.is_some()) else { return Vec::new() };
+            let (host, basis) = (api::project::local_name(&item.object.name), Basis::new(purpose, declared));
+            site_protection::clear_stale(host, &mut wanted.visitors, &present.visitors, &basis)
+        }
         ItemSpec::Resource(id, spec) => {
             let declared = declared.and_then(ItemSpec::resource);
             match (spec.as_mut(), state.records.get(id.kind, &id.name).map(|record| &record.spec)) {
@@ -111,6 +119,10 @@ fn keep_protection(state: &ClusterState, item: &mut Item, declared: Option<&Item
                     let defaults = Backup::new(wanted.subject.clone(), String::new());
                     let declared = declared.and_then(as_backup).unwrap_or(&defaults);
                     Vec::from_iter(keep_backup(&id.name, wanted, present, &Basis::new(purpose, Some(declared))))
+                }
+                (Spec::Webserver(wanted), Some(Spec::Webserver(present))) => {
+                    let declared = if let Some(Spec::Webserver(old)) = declared { Some(old) } else { None };
+                    site_protection::keep_all(wanted, present, declared, purpose)
                 }
                 _ => Vec::new(),
             }

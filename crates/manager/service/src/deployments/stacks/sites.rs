@@ -1,4 +1,5 @@
-//! The sites that a stack has on a web server which it does not own. The stack sets only their backends and certificates.
+//! The sites that a stack has on a web server which it does not own. The stack sets only their backends, certificates and
+//! options for visitors.
 
 use super::Stacks;
 use crate::managed::sites::staging::{self, HTTP, HTTPS};
@@ -33,8 +34,8 @@ pub(super) fn listed(state: &ClusterState, name: &str, export: impl FnOnce(Spec)
     let self_signed = site.owner.take()?.self_signed;
     let alone = Webserver { sites: [(host.to_owned(), site)].into(), ..staging::spec_of(state, webserver).ok()? };
     let Spec::Webserver(mut exported) = export(alone.into()) else { return None };
-    let Site { backend, tls, acme, .. } = exported.sites.remove(host)?;
-    Some(StackSite { backend, self_signed, tls: tls.filter(|_| !self_signed), acme })
+    let Site { backend, tls, acme, visitors, .. } = exported.sites.remove(host)?;
+    Some(StackSite { backend, self_signed, tls: tls.filter(|_| !self_signed), acme, visitors })
 }
 
 /// Checks the name of a site.
@@ -88,6 +89,7 @@ impl Stacks {
         own.tls = tls_of(txn, wanted, own)?;
         own.acme = wanted.site.acme.clone().map(|acme| api::resource::Acme { attempt, ..acme });
         own.backend.clone_from(&wanted.site.backend);
+        own.visitors = wanted.site.visitors.clone().or(own.visitors.clone());
         own.project = tenant(name, project);
         own.owner = Some(SiteOwner { stack: wanted.stack.clone(), self_signed: wanted.site.self_signed });
         if wanted.site.is_secure() && webserver.lacks_https() && name.project() == project {

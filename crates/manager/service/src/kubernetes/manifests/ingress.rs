@@ -163,10 +163,11 @@ impl Update<'_> {
 
     /// Returns the site to store. It keeps the settings that an Ingress cannot express.
     fn site(&mut self, placed: &Placed<'_>, mut known: Site) -> Result<Site> {
-        let Site { backend, paths, max_body, allow_http, .. } = placed.wanted.site.clone();
+        let Site { backend, paths, max_body, allow_http, ingress_visitors, .. } = placed.wanted.site.clone();
         let tls = placed.wanted.secret.as_deref().map(|secret| self.tls(placed.host, secret, known.tls.take())).transpose()?;
         known.path_http.retain(|path, _| paths.contains_key(path));
-        Ok(Site { backend, paths, max_body, allow_http, tls, ingress: true, ..known })
+        known.path_visitors.retain(|path, _| paths.contains_key(path));
+        Ok(Site { backend, paths, max_body, allow_http, ingress_visitors, tls, ingress: true, ..known })
     }
 
     /// Returns the certificate in a Secret. Without a usable one, the site keeps its own or gets a self-signed one.

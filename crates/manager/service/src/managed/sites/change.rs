@@ -40,6 +40,7 @@ impl Merge<'_> {
         site.rate = change.rate.map_or(site.rate, NonZeroU16::new);
         site.users = if change.remove_users { change.users } else { change.users.or(site.users.take()) };
         site.require_sign_in = change.require_sign_in.unwrap_or(site.require_sign_in);
+        change.visitors.apply(&mut site, &path)?;
         change.http.apply(if path.is_empty() { &mut site.http } else { site.path_http.entry(path).or_default() })?;
         site.path_http.retain(|_, options| !options.is_empty());
         if change.require_https && !site.is_secure() {

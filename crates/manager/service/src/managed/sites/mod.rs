@@ -129,7 +129,9 @@ impl Sites {
             aliases.extend(all.into_iter().filter(|one| local_name(&one.name) == service).filter_map(|one| one.address));
         }
         let backend = Site { backend: change.backend.clone(), ..Site::default() }.qualified(ProjectScope::One(project))?.backend;
-        let merge = Merge { host: &host, change: SiteChange { backend, ..change }, aliases };
+        let mut change = SiteChange { backend, ..change };
+        change.visitors.set.visit_names(NameAction::Qualify(project))?;
+        let merge = Merge { host: &host, change, aliases };
         self.store(actor, &host, &|webserver, site| merge.apply(webserver, site), query).await
     }
 
@@ -179,7 +181,8 @@ impl Sites {
         }
         let line = format!("{} site {host} on webserver {name}", if known.is_some() { "change" } else { "make" });
         let known = known.unwrap_or_default();
-        let (owner, ingress, site) = (known.owner.clone(), known.ingress, edit(name, known)?);
+        let (owner, ingress, ingress_visitors) = (known.owner.clone(), known.ingress, known.ingress_visitors.clone());
+        let site = Site { ingress_visitors, ..edit(name, known)? };
         webserver.sites.insert(host.to_owned(), Site { owner, ingress, project: sites::tenant(name, project), ..site });
         let warnings = staging::store(txn, &self.cluster, name, webserver)?;
         let record = records::find(&txn.state(), Kind::Webserver, name)?;
@@ -215,6 +218,8 @@ fn remove_path(sites: &mut BTreeMap<String, Site>, host: &str, path: &str) -> Op
     if !path.is_empty() {
         site.paths.remove(path)?;
         site.path_http.remove(path);
+        site.path_visitors.remove(path);
+        site.ingress_visitors.remove(path);
     }
     if path.is_empty() || site.backend.is_empty() && site.paths.is_empty() {
         sites.remove(host);

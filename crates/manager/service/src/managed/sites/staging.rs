@@ -96,6 +96,7 @@ pub fn create_webserver(txn: &mut Transaction, cluster: &Cluster, image: &str, p
                 publish: publish.to_vec(),
                 sites: Default::default(),
                 trusted_proxies: Vec::new(),
+                proxy_protocol_from: Vec::new(),
                 quiet: false,
             };
             let Err(error) = records::stage_upsert(txn, cluster, &name, new.into()) else {

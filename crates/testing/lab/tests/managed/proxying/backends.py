@@ -32,6 +32,10 @@ class Echo(http.server.BaseHTTPRequestHandler):
             self.wfile.write(self.rfile.readline().upper())
             self.close_connection = True
             return
+        if self.path.startswith("/check"):
+            return self.check()
+        if self.path.startswith("/stream/"):
+            return self.stream(self.path.removeprefix("/stream/"))
         request = {
             "method": self.command,
             "path": self.requestline.split()[1],
@@ -48,6 +52,20 @@ class Echo(http.server.BaseHTTPRequestHandler):
         self.wfile.write(f"HTTP/1.1 {status}\r\n{own}\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode())
 
     do_POST = do_PUT = do_GET
+
+    def check(self):
+        """Answers as an authentication service, which knows the visitors with the cookie `user`."""
+        user = self.headers.get("Cookie", "").partition("user=")[2]
+        unknown = f"401 Unauthorized\r\nLocation: https://sso.example/?rd={self.headers['X-Original-URL']}"
+        status = f"200 OK\r\nRemote-User: {user}" if user else unknown
+        self.wfile.write(f"HTTP/1.1 {status}\r\nContent-Length: 0\r\n\r\n".encode())
+
+    def stream(self, content_type):
+        """Sends one line of a response that never ends."""
+        self.wfile.write(f"HTTP/1.1 200 OK\r\nContent-Type: {content_type}\r\nTransfer-Encoding: chunked\r\n\r\n".encode())
+        self.wfile.write(b"5\r\ntick\n\r\n")
+        self.rfile.read(1)
+        self.close_connection = True
 
 
 def unary(request, context):

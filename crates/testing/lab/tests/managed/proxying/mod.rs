@@ -4,6 +4,7 @@ mod common;
 pub mod interim_responses;
 mod site;
 mod sleeping;
+mod visitors;
 
 use crate::{TIMEOUT, balancers::external_address, certificate, cluster, file, ok, words};
 use lab::{Background, Lab, OUTSIDE, Output, TestCommand, eventually};

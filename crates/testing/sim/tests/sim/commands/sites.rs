@@ -208,3 +208,51 @@ fn sites_are_applied_with_their_web_server_and_backend_or_not_at_all() {
         assert_eq!(apply(json!([site("b.test", BACKEND)])).unwrap()["unchanged"], true);
     });
 }
+
+#[test]
+fn the_same_files_keep_the_restrictions_that_commands_have_set() {
+    with_edge(|lab| {
+        let file =
+            |range: &str| format!("stack: a\nsites: {{a.test: {{backend: '{BACKEND}', visitors: {{allow: ['{range}']}}}}}}");
+        let visitors = || lab.json(&words("site show a.test"))["spec"]["visitors"].take();
+        run_with_stdin(lab, "apply -f -", &file("192.0.2.0/24")).assert_code(0);
+        ok(lab, &format!("site add a.test --allow 2001:db8::/32 --maintenance --forward-auth {BACKEND}/check"));
+        let set = visitors();
+        assert_eq!(set, json!({"allow": ["2001:db8::/32"], "forward_auth": "192.0.2.9:80/check", "maintenance": true}));
+        run_with_stdin(lab, "apply -f -", &file("192.0.2.0/24")).assert_code(0);
+        assert_eq!(visitors(), set);
+        assert!(ok(lab, "stack export a").stdout.contains("2001:db8::/32"));
+        run_with_stdin(lab, "apply -f -", &file("198.51.100.0/24")).assert_code(0);
+        assert_eq!((&visitors()["allow"], &visitors()["maintenance"]), (&json!(["198.51.100.0/24"]), &json!(true)));
+        ok(lab, "site add a.test --allow none --maintenance=false --forward-auth none");
+        assert_eq!(visitors(), Value::Null);
+    });
+}
+
+#[test]
+fn options_for_visitors_are_refused_where_they_cannot_work() {
+    with_edge(|lab| {
+        ok(lab, "project add shop --host edge=*.shop.test");
+        ok(lab, &format!("site add a.test {BACKEND} --trusted-proxy 192.0.2.1"));
+        fails(lab, "site add a.test --allow office", 2, "is not an address");
+        fails(lab, "site add a.test --forward-auth job:absent:80/check", 3, "absent");
+        fails(lab, "webserver set edge proxy-protocol-from 192.0.2.2", 2, "set one to none");
+        fails(lab, &format!("lb add haproxy s1 --image tiny -b {BACKEND} --sticky"), 2, "a load balancer has no");
+        let foreign = format!("--project shop site add a.shop.test job:web:80 --allow-missing --forward-auth {BACKEND}/check");
+        fails(lab, &foreign, 5, "does not send requests to");
+    });
+}
+
+#[test]
+fn another_image_restarts_a_web_server_and_keeps_its_sites() {
+    with_edge(|lab| {
+        ok(lab, &format!("site add a.test {BACKEND} -s"));
+        let sites = || lab.json(&words("webserver show edge"))["spec"]["sites"].take();
+        let (before, first) = (sites(), lab.container("edge"));
+        lab.import("other");
+        ok(lab, "webserver set edge image other");
+        eventually(TIMEOUT, "the web server has restarted", || lab.container("edge").restarts > first.restarts);
+        assert_eq!((sites(), lab.container("edge").address), (before, first.address));
+        assert!(lab.roost(&words("webserver set edge image default --dry-run")).stdout.contains("build image app/nginx"));
+    });
+}

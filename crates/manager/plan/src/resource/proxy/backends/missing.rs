@@ -47,6 +47,7 @@ fn reference(state: &ClusterState, place: &BackendTarget) -> Option<Reference> {
 fn site_targets(site: &Site) -> impl Iterator<Item = (&str, BackendTarget)> {
     site.destinations()
         .filter_map(|(path, to)| if let Destination::Backend(backend) = to { Some((path, backend.place)) } else { None })
+        .chain(site.auth_services().map(|service| ("", service.backend.place)))
 }
 
 /// Returns the backends that are new in `spec`. A backend is new if its load balancer, site or path did not refer to the same

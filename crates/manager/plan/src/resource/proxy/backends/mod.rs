@@ -20,7 +20,7 @@ use api::{
     ClusterState, Name, Timestamp,
     plan::{Owner, Placement},
     report::CheckState,
-    resource::{Backend, Kind, Record, Spec, Vservice, frontend::backend::BackendTarget, webserver::Destination},
+    resource::{Backend, Kind, Record, Spec, Vservice, frontend::backend::BackendTarget},
 };
 use programs::proxy::Member;
 use std::{
@@ -194,10 +194,9 @@ pub(crate) fn proxy_records(state: &ClusterState) -> impl Iterator<Item = &Recor
 
 /// Returns the backends of a load balancer, or of all sites of a web server.
 pub(crate) fn record_backends(record: &Record) -> Vec<Backend> {
-    let proxied = |(_, to)| if let Destination::Backend(backend) = to { Some(backend) } else { None };
     match &record.spec {
         Spec::Lb(lb) => lb.backends.clone(),
-        Spec::Webserver(webserver) => webserver.sites.values().flat_map(|site| site.destinations()).filter_map(proxied).collect(),
+        Spec::Webserver(webserver) => webserver.sites.values().flat_map(|site| site.backends()).collect(),
         _ => Vec::new(),
     }
 }

@@ -52,6 +52,8 @@ const CASES = {
   "webserver-add": { name: "second", server: "s3" },
   "webserver-delete?name=edge": {},
   "site-add": { host: "api.example.org", backend: "job:api:80" },
+  "site-visitors?name=www.example.org&webserver=edge": { allow: "192.0.2.0/24" },
+  "webserver-proxy-protocol?name=edge": { from: "192.0.2.7" },
   "site-delete?name=www.example.org&webserver=edge": {},
   "balancer-delete?name=entry": {},
   "app-install?app=nginx": {},
