@@ -57,6 +57,8 @@ pages! {
     high_availability: "docs/high-availability.md", Start::Cluster(3);
     #[ignore = "long: makes images from packages"]
     http: "docs/reference/http.md", Start::Packaged(1, &["haproxy", "nginx"]);
+    #[ignore = "long: makes images from packages"]
+    visitors: "docs/reference/visitors.md", Start::Packaged(1, &["nginx"]);
     images: "docs/images.md", Start::Cluster(1);
     data_conflicts: "docs/data-conflicts.md", Start::Cluster(2);
     trash: "docs/trash.md", Start::Cluster(1);
