@@ -61,7 +61,7 @@ pub struct App {
 /// The `[packages]` table: how to build an app's image from distribution packages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Packages {
-    /// The Debian release that the packages come from.
+    /// The Debian release that the packages come from. The app file names the one for new installations.
     pub release: &'static str,
     /// The packages to install in addition to the base system.
     pub install: Vec<String>,

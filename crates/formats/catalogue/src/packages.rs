@@ -2,7 +2,7 @@
 //!
 //! All such images share one minimal base system. This module does no I/O.
 
-use crate::app::{Compile, Packages};
+use crate::app::{App, Compile, Packages};
 use sha2::{Digest as _, Sha256};
 use std::{collections::BTreeMap, fmt::Write as _};
 
@@ -11,7 +11,7 @@ const TAG_LENGTH: usize = 12;
 
 /// Pairs of a recipe's digest and the tag of a released recipe that builds the same image. Stored specs name the released tag, so
 /// it stays when only the way of building changes.
-const RELEASED_TAGS: [(&str, &str); 0] = [];
+const RELEASED_TAGS: [(&str, &str); 1] = [("70b60390530a", "98a217a50694")];
 
 /// The mounts of a step that runs apt. They keep package lists and archives for later builds.
 const APT_CACHES: &str = "--mount=type=cache,id=apt-lists,target=/var/lib/apt/lists,sharing=locked \
@@ -28,15 +28,19 @@ const INSTALL: &str = "printf '#!/bin/sh\\nexit 101\\n' > /usr/sbin/policy-rc.d 
 impl Packages {
     /// The distribution that the packages come from.
     pub const DISTRIBUTION: &str = "debian";
-    /// The supported Debian releases. The first is the default on every server, whichever release the server runs, because the
-    /// release decides the major version of a database.
-    pub const RELEASES: [&str; 2] = ["bookworm", "trixie"];
+    /// The supported Debian releases, oldest first. The release that a server runs has no influence on its images.
+    pub const RELEASES: [&str; 2] = [Self::OLDEST, Self::NEWEST];
+    /// The release of data whose image is not recorded, because Roost 0.2.0 built from it by default.
+    pub const OLDEST: &str = "bookworm";
+    /// The release of new managed services.
+    pub const NEWEST: &str = "trixie";
     /// The directory in the build context that holds the app's extra files.
     const FILES_DIR: &str = "files";
     /// The directory in the build context that holds the source files of the compile stage.
     const SOURCES_DIR: &str = "sources";
 
-    /// The name of the base image in generated Dockerfiles: a minimal Debian system with its package manager.
+    /// The name of the base image in generated Dockerfiles: a minimal Debian system with its package manager. It is part of
+    /// the tags' digests, and so stays the same for every release.
     pub const BASE: &str = "packages/debian:bookworm";
 
     /// Returns the name of the image that the generated Dockerfile builds. The tag is a digest, so it changes with the packages
@@ -46,11 +50,18 @@ impl Packages {
         let files = self.files.iter().chain(sources).flat_map(|(path, content)| [path.clone(), content.clone()]);
         let digest = digest_tag(&[self.recipe()].into_iter().chain(files).collect::<Vec<_>>());
         let image = RELEASED_TAGS.iter().find(|(current, _)| *current == digest).map_or(digest.as_str(), |(_, tag)| *tag);
-        if self.release == Self::RELEASES[0] {
-            format!("app/{app}:{image}")
-        } else {
-            format!("app/{app}:{image}-{}", self.release)
-        }
+        if self.release == Self::OLDEST { format!("app/{app}:{image}") } else { format!("app/{app}:{image}-{}", self.release) }
+    }
+
+    /// Returns the names of the app's images for all releases.
+    pub fn images(&self, app: &str) -> [String; 2] {
+        Self::RELEASES.map(|release| Self { release, ..self.clone() }.image(app))
+    }
+
+    /// Returns the release of an image that [`Self::image`] has named.
+    pub fn release_of(image: &str) -> &'static str {
+        let suffix = image.rsplit_once('-').map(|(_, suffix)| suffix);
+        Self::RELEASES.into_iter().find(|release| suffix == Some(*release)).unwrap_or(Self::OLDEST)
     }
 
     /// Returns the name of the base image for this release, which replaces [`Self::BASE`] in a build.
@@ -96,6 +107,22 @@ impl Packages {
         let sources = self.compile.iter().flat_map(|compile| &compile.files).map(|file| (Self::SOURCES_DIR, file));
         let all = self.files.iter().map(|file| (Self::FILES_DIR, file)).chain(sources);
         all.map(|(folder, (path, content))| (format!("{folder}{path}"), content.clone().into_bytes())).collect()
+    }
+}
+
+impl App {
+    /// Makes the app's packages come from the oldest release, whose image a client of Roost 0.2.0 expects for a job.
+    pub fn use_oldest_release(&mut self) {
+        self.packages.iter_mut().for_each(|packages| packages.release = Packages::OLDEST);
+    }
+
+    /// Makes the app's packages come from the release that wrote the data of `workload`. `releases` has that release for each
+    /// workload with data. A workload without data still gets the oldest release if its database is of that release.
+    pub fn keep_release(&mut self, workload: &str, releases: &BTreeMap<String, &'static str>) {
+        let of_database = releases.get(&format!("{workload}-db")).filter(|release| **release == Packages::OLDEST);
+        if let Some((packages, release)) = self.packages.as_mut().zip(releases.get(workload).or(of_database).copied()) {
+            packages.release = release;
+        }
     }
 }
 
@@ -217,14 +244,40 @@ mod tests {
     fn the_images_of_managed_services_keep_their_released_names() {
         let catalogue = crate::Catalogue::builtin().unwrap();
         for (app, tag) in [
+            ("dokuwiki", "98a217a50694"),
             ("haproxy", "da79c19e0fba"),
             ("keepalived", "5738e21d317b"),
             ("mariadb", "5a80206bdf39"),
             ("nginx", "f04410ee3abe"),
             ("postgresql", "efb6dd953031"),
         ] {
-            assert_eq!(catalogue.get(app).unwrap().packages.as_ref().unwrap().image(app), format!("app/{app}:{tag}"));
+            let images = catalogue.get(app).unwrap().packages.as_ref().unwrap().images(app);
+            assert_eq!(images, [format!("app/{app}:{tag}"), format!("app/{app}:{tag}-trixie")]);
+            assert_eq!(images.map(|image| Packages::release_of(&image)), Packages::RELEASES);
         }
+    }
+
+    #[test]
+    fn an_app_keeps_the_release_of_its_data() {
+        let release = |known: &[(&str, &'static str)]| {
+            let mut app = crate::Catalogue::builtin_app("wordpress").unwrap();
+            app.keep_release("blog", &known.iter().map(|(name, release)| ((*name).to_owned(), *release)).collect());
+            app.packages.unwrap().release
+        };
+        assert_eq!(release(&[("other", "bookworm")]), "trixie");
+        assert_eq!(release(&[("blog", "bookworm"), ("blog-db", "trixie")]), "bookworm");
+        assert_eq!(release(&[("blog", "trixie"), ("blog-db", "bookworm")]), "trixie");
+        assert_eq!(release(&[("blog-db", "bookworm")]), "bookworm");
+    }
+
+    #[test]
+    fn a_file_without_a_release_stays_on_the_oldest() {
+        let parse = |line: &str| {
+            let text = include_str!("../apps/redis.toml").replace("release = \"trixie\"", line);
+            crate::parse("redis", &text).map(|app| app.packages.unwrap().release).map_err(|errors| errors.0[0].says.clone())
+        };
+        assert_eq!(parse(""), Ok("bookworm"));
+        assert_eq!(parse("release = \"sid\"").unwrap_err(), "packages.release \"sid\" is not supported: use bookworm or trixie");
     }
 
     #[test]

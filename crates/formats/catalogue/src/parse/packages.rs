@@ -12,7 +12,7 @@ use toml::Value;
 pub fn parse_packages(fields: &mut TableReader, out: &mut ErrorCollector) -> Option<Packages> {
     let mut fields = TableReader::new("packages.", fields.table("packages", out)?);
     let packages = Packages {
-        release: Packages::RELEASES[0],
+        release: parse_release(&mut fields, out),
         install: parse_install(&mut fields, out),
         files: parse_files(&mut fields, out),
         run: parse_run(&mut fields, out),
@@ -29,6 +29,19 @@ pub fn parse_packages(fields: &mut TableReader, out: &mut ErrorCollector) -> Opt
         out.add("packages.command", "packages.command is missing: the program that runs, and its arguments");
     }
     Some(packages)
+}
+
+/// Parses the release. A file without one has the package names and paths of the oldest.
+fn parse_release(fields: &mut TableReader, out: &mut ErrorCollector) -> &'static str {
+    let Some(name) = fields.optional_line("release", out) else { return Packages::OLDEST };
+    let known = Packages::RELEASES.into_iter().find(|release| *release == name);
+    if known.is_none() {
+        out.add(
+            "packages.release",
+            format!("packages.release {name:?} is not supported: use {}", Packages::RELEASES.join(" or ")),
+        );
+    }
+    known.unwrap_or(Packages::OLDEST)
 }
 
 fn parse_compile(fields: &mut TableReader, out: &mut ErrorCollector) -> Option<Compile> {

@@ -123,6 +123,7 @@ fn enough_apps_can_be_built_from_packages() {
     assert!(packaged.len() >= MIN_PACKAGED_APPS, "{}", packaged.len());
     for app in packaged {
         let packages = app.packages.as_ref().unwrap();
+        assert_eq!(packages.release, crate::Packages::NEWEST, "{}", app.id);
         // The program must be an absolute path: a file from a package or from the app's `files`.
         let program = &packages.command[0];
         assert!(program.starts_with('/'), "{}: {program}", app.id);
