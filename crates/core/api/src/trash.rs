@@ -171,6 +171,9 @@ pub struct Definition {
     /// The annotations of the volume or container.
     pub annotations: BTreeMap<String, String>,
     pub passwords: Passwords,
+    /// The name of the image that last wrote the volume, if Roost built it from packages.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub image: Option<String>,
 }
 
 /// The objects with the generated passwords that open a piece of data.

@@ -73,6 +73,8 @@ pub struct ClusterFacts {
     pub may_back_up: bool,
     /// The application's instances, ordered by job and slot.
     pub instances: Vec<Instance>,
+    /// The Debian release that the data or the image of each of the application's workloads has, by name.
+    pub releases: BTreeMap<String, &'static str>,
 }
 
 /// Chooses the server for new data among the live ones. The oldest is the least likely to be removed again.

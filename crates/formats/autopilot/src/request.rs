@@ -90,6 +90,9 @@ pub enum Source {
         files: BTreeMap<String, String>,
         /// The jobs whose images are built from Debian's packages.
         packaged: BTreeSet<Name>,
+        /// Whether those of these jobs that have no data may get another release than bookworm.
+        #[serde(default)]
+        any_release: bool,
     },
     /// A Compose project.
     Compose {
@@ -179,10 +182,16 @@ impl DesignRequest {
             Some(Source::Compose { project, image }) => {
                 (Source::COMPOSE.to_owned(), Input::Compose { project, image: complete(image) })
             }
-            Some(Source::App { id, files, packaged }) => {
+            Some(Source::App { id, files, packaged, any_release }) => {
                 let catalogue = Catalogue::builtin()?.extended(files.iter().map(|(id, text)| (id.as_str(), text.as_str())))?;
                 let mut parts = crate::parts(&catalogue, &id, &name, &choices)?;
-                parts.iter_mut().for_each(|part| part.packages = packaged.contains(&part.container));
+                for part in &mut parts {
+                    part.packages = packaged.contains(&part.container);
+                    if !any_release {
+                        part.app.use_oldest_release();
+                    }
+                    part.app.keep_release(part.container.local(), &cluster.releases);
+                }
                 let images =
                     parts.iter().map(|part| (part.container.clone(), complete(Image { name: part.image(), config: None })));
                 (format!("app {}", catalogue.find(&id)?.id), Input::App { images: images.collect(), parts })

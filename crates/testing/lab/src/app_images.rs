@@ -73,8 +73,8 @@ impl Lab {
     #[track_caller]
     fn ensure_app_image(&self, app: &str) -> String {
         // `app@release` selects a Debian release other than the default.
-        let (app, release) = app.split_once('@').unwrap_or((app, "bookworm"));
-        let request = format!(r#"{{"app": "{app}", "from": "packages", "release": "{release}"}}"#);
+        let (app, release) = app.split_once('@').map_or((app, "null".to_owned()), |(app, release)| (app, format!("{release:?}")));
+        let request = format!(r#"{{"app": "{app}", "from": "packages", "release": {release}}}"#);
         let socket = self.socket("s1").display().to_string();
         let made =
             self.exec_on(OUTSIDE, &["curl", "-sS", "--unix-socket", &socket, "--json", &request, "http://roost/v1/images:app"]);

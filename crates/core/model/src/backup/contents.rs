@@ -48,6 +48,9 @@ pub struct Contents {
     pub images: BTreeSet<String>,
     /// The creation time of each volume's record in the cluster's store, by volume name. Volumes without a record are omitted.
     pub records: BTreeMap<String, Timestamp>,
+    /// The name of the image that wrote each volume, by volume name. It lists only images that Roost built from packages.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub built_images: BTreeMap<String, String>,
     /// Whether the snapshot contains the manager's state ([`STATE`]). In every Roost release, the last snapshot of a cluster
     /// backup does.
     pub has_state: bool,

@@ -38,6 +38,7 @@ fn facts_after(before: &[StackObject], input: Input, flags: &str) -> Facts {
         own,
         all,
         backups: Vec::new(),
+        releases: Default::default(),
         secrets,
         next_revision: 2,
         build: None,

@@ -1,5 +1,5 @@
-//! Keeps what the data of deleted objects needs: the specs of containers, and generated passwords. It is part of every
-//! transaction, so it holds whichever entrance deletes an object.
+//! Keeps what the data of deleted objects needs: the specs of containers, generated passwords, and the names of images. It is
+//! part of every transaction, so it holds whichever entrance deletes an object.
 
 use super::Transaction;
 use api::{
@@ -8,7 +8,7 @@ use api::{
     object::{ObjectKind, ObjectRef},
     trash::{ClusterPolicy, Definition, DefinitionKey, POLICY_KEY},
 };
-use plan::storage::trash;
+use plan::storage::{data_images::last_image, trash};
 use std::{collections::BTreeSet, sync::Arc};
 
 impl Transaction {
@@ -28,8 +28,9 @@ impl Transaction {
         let before = self.base.state.clone();
         for volume in BTreeSet::from_iter(gone.iter().flat_map(|object| trash::volumes_affected_by(&before, object))) {
             let passwords = trash::passwords_of(&before, &volume);
-            if !passwords.is_empty() {
-                let definition = Definition { passwords, ..trash::new_definition(&before, &volume, self.now) };
+            let image = last_image(&before, &volume).map(str::to_owned);
+            if !passwords.is_empty() || image.is_some() {
+                let definition = Definition { passwords, image, ..trash::new_definition(&before, &volume, self.now) };
                 self.put_at(DefinitionKey::Volume(&volume).key(), &definition)?;
             }
         }

@@ -175,7 +175,9 @@ pub fn part(state: &ClusterState, backup: &Backup, server: &Name) -> Part {
     let captures = survey.captures(&found);
     let workloads = found.into_iter().map(|(workload, _)| workload).collect();
     let records = volumes.iter().filter_map(|name| Some((name.clone(), state.volumes.get(name)?.created))).collect();
-    Part { contents: Contents { volumes, workloads, records, ..Contents::default() }, captures }
+    let image_of = |name: &String| Some((name.clone(), crate::storage::data_images::last_image(state, name)?.to_owned()));
+    let built_images = volumes.iter().filter_map(image_of).collect();
+    Part { contents: Contents { volumes, workloads, records, built_images, ..Contents::default() }, captures }
 }
 
 struct Survey<'a> {

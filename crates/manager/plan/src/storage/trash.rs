@@ -1,6 +1,7 @@
 //! Decides what the store keeps about deleted objects, so that their data can be used again, and for how long.
 
 use super::{
+    data_images::{self, last_image, may_exist},
     inventory::{database_name, recorded_owner, volume_names},
     volume::mounting,
 };
@@ -60,8 +61,15 @@ pub fn volume_definition(state: &ClusterState, name: &str, server: &Name, now: T
         volume: state.volumes.get(name).cloned(),
         size: crate::quota::slot_volume_size(state, name),
         passwords: passwords_of(state, name),
+        image: last_image(state, name).map(str::to_owned),
         ..with_metadata(state, &ObjectRef::new(ObjectKind::Volume, name), server, now)
     }
+}
+
+/// Returns the definition of a volume whose data has been replaced with what `image` wrote, or `None` if that changes nothing.
+pub fn restored_definition(state: &ClusterState, name: &str, image: Option<&str>, now: Timestamp) -> Option<Definition> {
+    let kept = data_images::definition(state, name).cloned().unwrap_or_else(|| new_definition(state, name, now));
+    (kept.image.as_deref() != image).then(|| Definition { image: image.map(str::to_owned), written: now, ..kept })
 }
 
 /// Returns the definition of a container that is about to be removed from `server`.
@@ -114,7 +122,7 @@ fn add_stack(all: &mut Passwords, state: &ClusterState, member: &ObjectRef) {
     all.stack = Some(stack);
 }
 
-/// Returns the volumes that may lose passwords, or their connection to them, if this object is deleted.
+/// Returns the volumes that may lose passwords, their connection to them, or the name of their image, if this object is deleted.
 pub fn volumes_affected_by(state: &ClusterState, object: &ObjectRef) -> BTreeSet<String> {
     let name = object.name.as_str();
     let select = |is_selected: &dyn Fn(&str) -> bool| -> BTreeSet<String> {
@@ -127,6 +135,7 @@ pub fn volumes_affected_by(state: &ClusterState, object: &ObjectRef) -> BTreeSet
         }),
         ObjectKind::Other(Kind::Db) => object.parsed_name().iter().map(database_volume).collect(),
         ObjectKind::Stack => select(&|volume| passwords_of(state, volume).stack.as_deref() == Some(name)),
+        ObjectKind::Container | ObjectKind::Job if stack.is_none() => data_images::written_by(state, name),
         _ if stack.is_none() => BTreeSet::new(),
         ObjectKind::Other(Kind::Secret) if is_generated(state, object) => {
             select(&|volume| passwords_of(state, volume).stack == stack)
@@ -140,12 +149,6 @@ pub fn volumes_affected_by(state: &ClusterState, object: &ObjectRef) -> BTreeSet
         }),
         _ => BTreeSet::new(),
     }
-}
-
-/// Whether a volume exists, or may exist on a server that has not reported.
-fn may_exist(state: &ClusterState, volume: &str) -> bool {
-    state.volumes.contains_key(volume)
-        || state.servers.keys().any(|server| state.reports.get(server).is_none_or(|report| report.usage.volumes.contains(volume)))
 }
 
 /// Returns the passwords that were kept for a project's existing volumes, newest first.

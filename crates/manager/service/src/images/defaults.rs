@@ -1,7 +1,7 @@
 //! The images that managed services run unless they name one. Roost builds them from the packages of catalogue apps.
 
 use api::{
-    ClusterState, Error, Result,
+    Error, Result,
     project::local_name,
     resource::{Kind, db::Engine},
     spec::ImageRef,
@@ -34,18 +34,27 @@ fn of_release(id: &str, release: &str) -> Result<ImageRef> {
 
 /// Returns the default image of a program such as `nginx`.
 pub fn of_app(id: &str) -> Result<ImageRef> {
-    of_release(id, Packages::RELEASES[0])
+    of_release(id, Packages::NEWEST)
 }
 
-/// Returns the image of a major version of a database engine, or of its default version.
-pub fn of_engine(engine: Engine, version: Option<&str>) -> Result<ImageRef> {
-    // The versions are those in `Packages::RELEASES`, in the same order.
-    let (app, versions) = match engine {
+/// Returns an engine's app, and its major versions in the order of [`Packages::RELEASES`].
+const fn app_and_versions(engine: Engine) -> (&'static str, [&'static str; 2]) {
+    match engine {
         Engine::Mysql => ("mariadb", ["10.11", "11.8"]),
         Engine::Postgresql => ("postgresql", ["15", "17"]),
-    };
+    }
+}
+
+/// Returns the image of a database engine from a Debian release.
+pub fn of_engine_in(engine: Engine, release: &str) -> Result<ImageRef> {
+    of_release(app_and_versions(engine).0, release)
+}
+
+/// Returns the image of a major version of a database engine, or of its newest version.
+pub fn of_engine(engine: Engine, version: Option<&str>) -> Result<ImageRef> {
+    let (app, versions) = app_and_versions(engine);
     let is_meant = |known: &str| version.is_none_or(|asked| known == asked || known.split('.').next() == Some(asked));
-    let Some((_, release)) = versions.into_iter().zip(Packages::RELEASES).find(|(known, _)| is_meant(known)) else {
+    let Some((_, release)) = versions.into_iter().zip(Packages::RELEASES).rfind(|(known, _)| is_meant(known)) else {
         let error = Error::usage(format!("Roost builds images of {} {} only", engine.as_str(), versions.join(" and ")));
         return Err(error.hint("name an image of another version with --image"));
     };
@@ -59,32 +68,15 @@ pub fn app_of(image: &str) -> Option<&'static App> {
     IMAGES.iter().find(|(name, _)| name == image).map(|(_, app)| app)
 }
 
-/// Lets the managed services of a stack that name no image keep one that was built from another recipe. Released command lines
-/// built default images from the user's own app files, and the built-in image may lack the modules or extensions of such a file.
-pub fn keep_other_builds(state: &ClusterState, objects: &mut [StackObject]) {
-    for object in objects {
-        let record = object.name.parse().ok().and_then(|name| state.records.managed(&name));
-        let record = record.filter(|record| object.kind == record.spec.kind().into());
-        let Some(stored) = record.and_then(|record| api::json::to_value(&record.spec).ok()) else { continue };
-        for pointer in ["", "/vip"] {
-            let (Some(old), Some(new)) = (stored["spec"].pointer(pointer), object.spec.pointer_mut(pointer)) else { continue };
-            let name = old["image"]["name"].as_str().unwrap_or_default();
-            let is_other_build = local_name(name).starts_with("app/") && app_of(name).is_none();
-            let is_omitted = new.is_object() && new["image"]["name"].as_str().is_none_or(str::is_empty);
-            if is_other_build && is_omitted && new["engine"] == old["engine"] {
-                new["image"] = serde_json::json!({"name": name});
-            }
-        }
-    }
-}
-
-/// Removes the default images from the managed services among exported objects.
+/// Removes the default images from the managed services among exported objects. A database on an older release keeps its
+/// image, so that the export creates the same version elsewhere.
 pub fn omit(objects: &mut [StackObject]) {
     for object in objects.iter_mut().filter(|object| Kind::MANAGED.iter().any(|kind| object.kind == (*kind).into())) {
+        let has_data = object.kind == Kind::Db.into();
         for pointer in ["", "/vip"] {
             let Some(fields) = object.spec.pointer_mut(pointer).and_then(serde_json::Value::as_object_mut) else { continue };
             let app = fields.get("image").and_then(|image| app_of(image["name"].as_str()?));
-            if app.is_some_and(|app| has_release(app, Packages::RELEASES[0])) {
+            if app.is_some_and(|app| !has_data || has_release(app, Packages::NEWEST)) {
                 fields.remove("image");
             }
         }
@@ -97,34 +89,12 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_stack_keeps_only_an_image_from_another_recipe() {
-        let (own, default) = ("app/nginx:own", of_app("nginx").unwrap().name);
-        for (stored, engine, named, result) in [
-            (own, "nginx", None, Some(own)),
-            (own, "nginx", Some("mine"), Some("mine")),
-            (own, "haproxy", None, None),
-            (default.as_str(), "nginx", None, None),
-            ("nginx:1", "nginx", None, None),
-        ] {
-            let spec = |engine: &str, image: Option<&str>| json!({"engine": engine, "servers": ["s1"], "port": 80, "image": image.map(|name| json!({"name": name}))});
-            let before = api::resource::Spec::Lb(api::json::from_value(spec("nginx", Some(stored))).unwrap());
-            let mut state = ClusterState::default();
-            state
-                .records
-                .insert(crate::state::records::next_version(None, &"front".parse().unwrap(), before, None).unwrap().into());
-            let mut objects = [StackObject::new(Kind::Lb, "front", spec(engine, named))];
-            keep_other_builds(&state, &mut objects);
-            assert_eq!(objects[0].spec["image"]["name"].as_str(), result, "{stored} {engine}");
-        }
-    }
-
-    #[test]
     fn an_export_leaves_out_only_the_default_image() {
         assert!(APPS.iter().all(|id| app_of(&of_app(id).unwrap().name).unwrap().id == *id));
-        let [old, new] = [None, Some("17")].map(|version| of_engine(Engine::Postgresql, version).unwrap().name);
+        let [new, old] = [None, Some("15")].map(|version| of_engine(Engine::Postgresql, version).unwrap().name);
         let images = [old.as_str(), new.as_str(), "postgres:17"];
         let mut objects = images.map(|name| StackObject::new(Kind::Db, "db", json!({"image": {"name": name}})));
         omit(&mut objects);
-        assert_eq!(objects.map(|object| object.spec["image"]["name"].clone()), [json!(null), json!(new), json!("postgres:17")]);
+        assert_eq!(objects.map(|object| object.spec["image"]["name"].clone()), [json!(old), json!(null), json!("postgres:17")]);
     }
 }

@@ -8,6 +8,7 @@ mod copy;
 pub(crate) mod creation;
 pub mod defaults;
 pub mod egress;
+pub mod existing_data;
 mod export;
 mod follow;
 mod incoming;

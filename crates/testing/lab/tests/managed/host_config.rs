@@ -7,7 +7,7 @@ use std::{fs, net::TcpListener, process::Command, time::Duration};
 
 /// The timeout for building an image from packages.
 const BUILD_TIMEOUT: Duration = Duration::from_secs(900);
-const BASE: &str = "packages/debian:bookworm";
+const BASE: &str = "packages/debian:trixie";
 
 /// An NSS module that appends the name of each program that loads it to the file `MARKS`.
 const MODULE: &str = r#"
@@ -106,10 +106,9 @@ fn a_balancer_is_made_through_a_proxy_and_a_broken_base_is_replaced() {
     assert!(made.stderr.contains("cannot install packages, so it is made again"), "{made}");
 
     let inside = |script: &str| lab.ok(&["exec", "lb", "sh", "-c", script]).stdout;
-    let wanted =
-        "deb https://mirror.example.org/debian bookworm main\ndeb https://mirror.example.org/debian bookworm-updates main\n";
+    let wanted = "deb https://mirror.example.org/debian trixie main\ndeb https://mirror.example.org/debian trixie-updates main\n";
     assert_eq!(inside("cat /etc/apt/sources.list.d/*"), wanted);
-    assert!(inside("haproxy -v; test -s /etc/ssl/certs/ca-certificates.crt").contains("version 2.6"));
+    assert!(inside("haproxy -v; test -s /etc/ssl/certs/ca-certificates.crt").contains("version 3.0"));
     assert_eq!(inside("grep -rlsE '(proxy|mirror)-password' /etc /var /run /root /tmp || true"), "");
     assert!(!made.to_string().contains("-password"), "{made}");
 

@@ -75,9 +75,12 @@ pub struct AppImageRequest {
     /// Whether another app needs this one. A request for packages then applies only if this app has some.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub dependency: bool,
-    /// The Debian release whose packages are used. Default: bookworm.
+    /// The Debian release whose packages are used. Default: that of the job's image or data, or else the one in the app's file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub release: Option<String>,
+    /// Whether a job without data may get another release than bookworm.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub any_release: bool,
     /// Registry credentials for the pull.
     #[serde(default)]
     pub login: Option<Login>,

@@ -201,14 +201,21 @@ impl Gatherer<'_> {
                 job: Some(part.container.clone()),
                 dependency: index + 1 < count,
                 release: None,
+                any_release: true,
                 login: self.may_fetch.then(|| registry_credentials::login_for_image(&part.app.image)).flatten(),
             };
             part.packages = install_progress::ensure_app_image(self.client, &request, !self.may_fetch).await? == Origin::Packages;
-            let image = self.image(&part.image(), false).await?;
-            self.building.extend((part.packages && image.config.is_none()).then(|| image.name.clone()));
+            if !part.packages {
+                self.image(&part.image(), false).await?;
+            } else if !self.may_fetch {
+                // The manager chooses the release, so the image may have either name.
+                let names = part.app.packages.iter().flat_map(|packages| packages.images(&part.app.id));
+                let missing: Vec<String> = names.filter(|name| self.find(name).is_none()).collect();
+                self.building.extend(missing);
+            }
             packaged.extend(part.packages.then(|| part.container.clone()));
         }
-        Ok(Sent::App { id: id.to_owned(), files: store.files.clone(), packaged })
+        Ok(Sent::App { id: id.to_owned(), files: store.files.clone(), packaged, any_release: true })
     }
 
     async fn project(&mut self, loaded: &Loaded, choices: &Choices) -> Result<Sent> {

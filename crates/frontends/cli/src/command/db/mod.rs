@@ -121,7 +121,7 @@ pub struct AddArgs {
     /// An image of the engine, based on Debian, Ubuntu or Alpine (default: built from Debian's packages)
     #[arg(long)]
     pub image: Option<String>,
-    /// The major version: 10.11 (default) or 11.8 of MariaDB, 15 (default) or 17 of PostgreSQL
+    /// The major version: 10.11 or 11.8 of MariaDB, 15 or 17 of PostgreSQL (default: that of existing data, or the newer)
     #[arg(long, value_name = "VERSION", conflicts_with = "image")]
     pub engine_version: Option<String>,
     #[command(flatten)]

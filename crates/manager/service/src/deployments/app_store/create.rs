@@ -5,7 +5,7 @@ use super::{
     data::{Created, Data, Obtained, Private},
     managed::{self, Managed, Site},
     record,
-    request::{InstallRequest, colocation_notes, has_several_servers},
+    request::{InstallRequest, colocation_notes, has_several_servers, parts_for_data},
 };
 use crate::{
     deployments::stacks::{Change, Owner, Purpose, random_alphanumeric},
@@ -70,9 +70,11 @@ impl<'a> Creation<'a> {
     /// Obtains the image for each of the app's containers that does not exist yet. A container that was installed before keeps
     /// its image source: upstream or packages.
     async fn obtain(&self) -> Result<Obtained> {
+        // The servers' reports list the volumes of an earlier installation.
+        self.apps.cluster.wait_for_reports().await;
         let state = self.apps.cluster.state();
         let order = self.wanted.order(&state);
-        let parts = order.parts()?;
+        let parts = parts_for_data(&state, &order)?;
         let existing = order.existing_containers(&parts, |name| state.containers.contains_key(name))?;
         let previous = state.apps.get(order.name).map(|record| record.generation);
         let mut obtained = Obtained { previous, existing, ..Obtained::default() };
@@ -161,8 +163,8 @@ impl AppObjects {
             return Err(record::overtaken(order.name));
         }
         let with_origin = |part: Part| Part { packages: obtained.from_packages.contains(&part.container), ..part };
-        let mut parts =
-            order.resolve_settings(order.parts()?.into_iter().map(with_origin).collect(), &mut random_alphanumeric)?;
+        let mut parts = order
+            .resolve_settings(parts_for_data(state, order)?.into_iter().map(with_origin).collect(), &mut random_alphanumeric)?;
         let mut managed = Managed { site: site(order, parts.last(), obtained)?, ..Managed::default() };
         for one in &mut parts {
             managed.databases.extend(managed::database(state, one, order.record).map(|db| (one.part.container.clone(), db)));

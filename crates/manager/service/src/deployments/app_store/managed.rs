@@ -2,6 +2,7 @@
 
 use crate::{
     deployments::stacks::Item,
+    images::existing_data::own_image_of_deleted,
     managed::sites::staging::{self, HTTP, HTTPS},
 };
 use admit::sites::{Unplaced, is_at_port_80};
@@ -20,6 +21,7 @@ use api::{
 use base64::Engine as _;
 use catalogue::{Address, ConfiguredPart, UrlPart};
 use cluster::{Cluster, Transaction};
+use plan::storage::data_images::is_built;
 use std::collections::BTreeMap;
 
 /// The managed services that an app has in addition to plain containers.
@@ -69,11 +71,13 @@ pub fn database(state: &ClusterState, one: &mut ConfiguredPart, before: Option<&
     let told = |setting: &Option<String>| one.instance.env.get(setting.as_ref()?).cloned();
     let account =
         Account { databases: [told(&serves.database)?].into(), password: secret(told(&serves.password)?), unseen: false };
+    // The user may have upgraded the deleted database to an image of their own.
+    let own_image = own_image_of_deleted(state, &one.part.container, engine).filter(|image| !is_built(&image.name));
     let db = Db {
         engine,
         server: state.servers.keys().next()?.clone(),
         replica: None,
-        image: ImageRef { name: one.part.image(), digest: None },
+        image: own_image.unwrap_or_else(|| ImageRef { name: one.part.image(), digest: None }),
         // Allow the cluster's whole address range, because the app may be recreated on any server.
         allow: vec![state.cluster.as_ref()?.range],
         clients: Vec::new(),

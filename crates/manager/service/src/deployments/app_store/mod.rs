@@ -22,6 +22,7 @@ use crate::{
     deployments::stacks::Stacks,
     images::{
         apps::{ProgressSender, catalogue},
+        existing_data::releases,
         stream_task,
     },
     storage::{inventory::inventory, trash::Trash},
@@ -125,11 +126,6 @@ impl AppStore {
     /// Pulls or builds an app's image. The last line of the progress stream is the image, or its source for a job or a dry run.
     pub fn stream_image(&self, actor: &Actor, request: AppImageRequest, dry_run: bool) -> Result<mpsc::Receiver<GetProgress>> {
         let mut app = catalogue(&request.files)?.find(&request.app).map_err(Error::from)?.clone();
-        if let Some((packages, asked)) = app.packages.as_mut().zip(request.release) {
-            let unknown =
-                || Error::usage(format!("images are made from {}, not from {asked:?}", Packages::RELEASES.join(" or ")));
-            packages.release = Packages::RELEASES.into_iter().find(|release| *release == asked).ok_or_else(unknown)?;
-        }
         let logins = request.login.into_iter().map(|login| (app.image.clone(), login)).collect_map();
         let source = |is_packaged| if is_packaged { Origin::Packages } else { Origin::Image };
         let (state, job) = (
@@ -139,6 +135,17 @@ impl AppStore {
                 .map(|job| api::project::LocalName::parse("job", job.as_str())?.stored(actor.scope.project()))
                 .transpose()?,
         );
+        if let Some(job) = &job {
+            if !request.any_release {
+                app.use_oldest_release();
+            }
+            app.keep_release(job.local(), &releases(&state, job));
+        }
+        if let Some((packages, asked)) = app.packages.as_mut().zip(request.release) {
+            let unknown =
+                || Error::usage(format!("images are made from {}, not from {asked:?}", Packages::RELEASES.join(" or ")));
+            packages.release = Packages::RELEASES.into_iter().find(|release| *release == asked).ok_or_else(unknown)?;
+        }
         let running = job.as_ref().and_then(|job| state.jobs.get(job)?.template.containers.first());
         let before = running.map(|container| source(local_name(&container.image.name).starts_with("app/")));
         let from = catalogue::choose_origin(&app, request.dependency, request.from, job.as_ref().zip(before))?;

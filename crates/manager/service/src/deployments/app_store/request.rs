@@ -1,7 +1,10 @@
 //! Interprets a request to install an app against the cluster's state. Does no I/O.
 
 use super::record;
-use crate::{deployments::stacks::random_alphanumeric, images::apps::catalogue};
+use crate::{
+    deployments::stacks::random_alphanumeric,
+    images::{apps::catalogue, existing_data::releases},
+};
 use api::{
     ClusterState, Error, Name, Result,
     cluster::{
@@ -10,7 +13,7 @@ use api::{
     },
     spec::ContainerSpec,
 };
-use catalogue::{Address, Catalogue, Installation, UrlPart};
+use catalogue::{Address, Catalogue, Installation, Part, UrlPart};
 use std::collections::BTreeSet;
 
 /// A request to install an app under a name, with the catalogue that it refers to.
@@ -75,6 +78,13 @@ impl InstallRequest {
             notes: app.and_then(|app| app.notes.clone()),
         }
     }
+}
+
+/// Returns an app's parts. Those with data take their packages from the release that wrote it.
+pub fn parts_for_data(state: &ClusterState, order: &Installation<'_>) -> Result<Vec<Part>> {
+    let (mut parts, known) = (order.parts()?, releases(state, order.name));
+    parts.iter_mut().for_each(|part| part.app.keep_release(part.container.local(), &known));
+    Ok(parts)
 }
 
 /// Rejects an app if one of its containers had its data on a server that has left the cluster. Only the user may decide to start

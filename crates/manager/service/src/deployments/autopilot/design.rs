@@ -66,6 +66,7 @@ impl Autopilot {
             data_server: autopilot::data_server(live.map(AsRef::as_ref))?,
             may_back_up: actor.is_admin(),
             instances: Vec::new(),
+            releases: crate::images::existing_data::releases(&state, name),
         })
     }
 }

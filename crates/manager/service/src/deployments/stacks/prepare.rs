@@ -170,7 +170,7 @@ impl Stacks {
             let generation = matches!(change.owner, Owner::App(_)).then_some(0);
             let (mut spec, stored) =
                 (spec.clone(), self.cluster.state().records.get(id.kind, &id.name).map(|one| one.spec.clone()));
-            records::defaults::fill_images(&mut spec, stored.as_ref())?;
+            records::defaults::fill_images_of(&self.cluster.state(), &id.name, &mut spec)?;
             inherit_users(&self.cluster, &id.name, &mut spec, Inherited::for_generation(generation))?;
             records::defaults::fill_passwords(&mut spec, stored.as_ref());
             let request = put_request(id, &spec, PutOptions { dry_run, generation, ..PutOptions::default() })?;

@@ -206,6 +206,8 @@ impl Stacks {
     async fn commit(&self, ctx: &Context<Data>, data: &Data) -> Result<()> {
         let (mut request, name) = (request_of(ctx)?, &data.stack);
         request.remove_data |= data.teardown.remove_data;
+        // A request that release 0.2.0 has stored omits its default images.
+        crate::images::existing_data::keep_images(&self.cluster.state(), &mut request.objects)?;
         // A change that only removes objects has nothing that could fail, and so never needs these jobs again.
         if request.objects.is_empty() && data.confirm_within.is_none() {
             self.stop_in_order(ctx.actor(), name, &request.keep, data.teardown.grace).await?;

@@ -75,7 +75,11 @@ impl Stacks {
         super::source::check(&request)?;
         request.visit_names(NameAction::Qualify(name.project()))?;
         generated::complete(&self.cluster.state(), self.cluster.keys(), name, &mut request.objects)?;
-        crate::images::defaults::keep_other_builds(&self.cluster.state(), &mut request.objects);
+        if request.objects.iter().any(|object| object.kind == api::resource::Kind::Db.into()) {
+            // The image of a new database depends on the volume of a deleted one, which the servers' reports list.
+            self.cluster.wait_for_reports().await;
+        }
+        crate::images::existing_data::keep_images(&self.cluster.state(), &mut request.objects)?;
         Box::pin(self.submit(actor, Target { name, restores: None }, request, dry_run)).await
     }
 

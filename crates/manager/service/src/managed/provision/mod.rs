@@ -67,6 +67,10 @@ impl Provisioner {
             return self.resources.put(actor, request).await;
         }
         let wanted = Wanted { id: id.clone(), spec: parse(id.kind, spec)?, options: *options };
+        if id.kind == Kind::Db && records::stored_db(&self.cluster.state(), &id.name).is_none() {
+            // The image depends on the volume of a deleted database, which the servers' reports list.
+            self.cluster.wait_for_reports().await;
+        }
         let state = self.cluster.state();
         state
             .records
@@ -147,7 +151,7 @@ impl Provisioner {
     async fn store(&self, actor: &Actor, mut wanted: Wanted) -> Result<Provisioned> {
         let (id, state, dry_run) = (wanted.id.clone(), self.cluster.state(), wanted.options.dry_run);
         let (stored, requested) = (state.records.get(id.kind, &id.name), wanted.spec.clone());
-        defaults::fill_images(&mut wanted.spec, stored.map(|record| &record.spec))?;
+        defaults::fill_images_of(&state, &id.name, &mut wanted.spec)?;
         inherit_users(&self.cluster, &id.name, &mut wanted.spec, Inherited::for_generation(wanted.options.generation))?;
         defaults::fill_passwords(&mut wanted.spec, stored.map(|record| &record.spec));
         stored.iter().for_each(|record| rules::publish_https(&mut wanted.spec, &record.spec));

@@ -1,8 +1,11 @@
 //! Fills in the images and passwords that the spec of a managed service leaves to the manager.
 
-use crate::images::defaults::{of_app, of_engine};
+use crate::images::{
+    defaults::{of_app, of_engine},
+    existing_data::for_new_database,
+};
 use api::{
-    Result,
+    ClusterState, Name, Result,
     resource::{Secret, Spec, Vip, frontend::DEFAULT_IMAGE, lb::Engine},
     spec::ImageRef,
     stack::generated::Generator,
@@ -51,6 +54,16 @@ fn fill_proxy(image: &mut ImageRef, stored: Option<&ImageRef>, app: &str) -> Res
         *image = of_app(app)?;
     }
     fill(image, stored, || of_app(app))
+}
+
+/// Like [`fill_images`], for the service `name` of a cluster. A new database gets the image that its volume needs.
+pub fn fill_images_of(state: &ClusterState, name: &Name, spec: &mut Spec) -> Result<()> {
+    let stored = state.records.get(spec.kind(), name).map(|record| &record.spec);
+    if let (Spec::Db(db), None) = (&mut *spec, stored) {
+        let engine = db.engine;
+        fill(&mut db.image, None, || for_new_database(state, name, engine))?;
+    }
+    fill_images(spec, stored)
 }
 
 /// Replaces each image that a spec omits with that of the stored spec, or else with the default one.

@@ -9,15 +9,20 @@ use api::{
     trash::{Definition, DefinitionKey},
 };
 use cluster::Transaction;
+use plan::storage::trash::{new_definition, restored_definition};
 
 impl Trash {
-    /// Stages the passwords for the volume `name`, where a later deployment finds them. A password that has been generated again
-    /// meanwhile, or that nothing would look for under a new name, becomes a secret.
+    /// Stages the passwords and the image of the volume `name`, where a later deployment finds them. A password that has been
+    /// generated again meanwhile, or that nothing would look for under a new name, becomes a secret.
     pub(super) fn stage_passwords(&self, txn: &mut Transaction, found: &Found, name: &str) -> Result<()> {
         let (state, passwords, is_renamed) = (txn.state(), &found.definition.passwords, name != found.entry.name);
-        if !is_renamed && !passwords.is_empty() {
-            let kept =
-                Definition { passwords: passwords.clone(), ..plan::storage::trash::new_definition(&state, name, txn.now()) };
+        let image = &found.definition.image;
+        let kept = if !is_renamed && !passwords.is_empty() {
+            Some(Definition { passwords: passwords.clone(), image: image.clone(), ..new_definition(&state, name, txn.now()) })
+        } else {
+            image.as_deref().and_then(|image| restored_definition(&state, name, Some(image), txn.now()))
+        };
+        if let Some(kept) = kept {
             txn.put_at(DefinitionKey::Volume(name).key(), &kept)?;
         }
         for (number, (what, value)) in self.displaced(&state, found, is_renamed).into_iter().enumerate() {

@@ -10,15 +10,15 @@ use nix::sys::signal::Signal;
 use std::fs;
 
 #[test]
-#[ignore = "long: makes an image of Debian 13, and converts the data several times"]
+#[ignore = "long: makes an image of Debian 12, and converts the data several times"]
 fn mariadb_is_upgraded_to_the_next_major_version() {
-    check_major_upgrade(&cluster(2, &["mariadb", "mariadb@trixie"]), "mysql", ["10.11", "11.8"]);
+    check_major_upgrade(&cluster(2, &["mariadb", "mariadb@bookworm"]), "mysql", ["10.11", "11.8"]);
 }
 
 #[test]
-#[ignore = "long: makes an image of Debian 13, and converts the data several times"]
+#[ignore = "long: makes an image of Debian 12, and converts the data several times"]
 fn postgresql_is_upgraded_to_the_next_major_version() {
-    check_major_upgrade(&cluster(2, &["postgresql", "postgresql@trixie"]), "postgresql", ["15", "17"]);
+    check_major_upgrade(&cluster(2, &["postgresql", "postgresql@bookworm"]), "postgresql", ["15", "17"]);
 }
 
 /// Two SQL scripts: one that creates the application user's data, and one for objects that an administrator creates manually.
@@ -82,7 +82,10 @@ fn check_major_upgrade(lab: &Lab, engine: &str, [old, new]: [&str; 2]) {
     fs::create_dir(file(lab, "backups")).unwrap();
     ok(
         lab,
-        &format!("db add {engine} s1 ann my_shop -n db -p secret --replica s2 --set max_connections=77 -m 512M --tls required"),
+        &format!(
+            "db add {engine} s1 ann my_shop -n db -p secret --replica s2 --set max_connections=77 -m 512M --tls required \
+             --engine-version {old}"
+        ),
     );
     let [own, by_hand] = if engine == "mysql" { MYSQL_DATA } else { POSTGRESQL_DATA };
     ann.query(lab, "s1", own);

@@ -102,3 +102,25 @@ fn a_database_is_proven_by_its_own_engine() {
     sh(lab, "s1", "echo damaged > /var/lib/roost/agent/volumes/postgresql.db/postgresql/global/pg_control");
     fails(lab, "backup run postgresql", 1, "fails its check");
 }
+
+#[test]
+#[ignore = "long: makes an image of Debian 12, and restores a database"]
+fn a_restored_database_runs_on_the_release_that_saved_it() {
+    let lab = &Lab::up(1);
+    let to = repository(lab);
+    ["postgresql", "postgresql@bookworm"].iter().for_each(|app| lab.import_app_image(app));
+    let slow = |line: &str| lab.command(&words(line)).timeout(TIMEOUT * 3);
+    let run = |line: &str| drop(slow(line).run().assert_code(0));
+    let sql = |name: &str, text: &str| slow(&format!("db shell {name} shop")).stdin(text).run().assert_code(0).stdout;
+    for (name, flags, version) in [("old", " --engine-version 15", "PostgreSQL 15."), ("new", "", "PostgreSQL 17.")] {
+        run(&format!("db add postgresql s1 ann shop -n {name}{flags}"));
+        sql(name, "CREATE TABLE t AS SELECT 4711 AS n;");
+        run(&format!("backup add {name} --to {to}"));
+        run(&format!("backup restore {name} --as {name}-copy"));
+        run(&format!("db add postgresql s1 ann shop -n {name}-copy"));
+        let found = sql(&format!("{name}-copy"), "SELECT n, version() FROM t;");
+        assert!(found.contains("4711") && found.contains(version), "{found}");
+    }
+    run("db stop new-copy");
+    fails(lab, "backup restore old --as new-copy --replace", 4, "needs Debian bookworm");
+}

@@ -126,6 +126,27 @@ fn a_managed_database_is_rolled_back_or_installed_again_with_its_data() {
 }
 
 #[test]
+fn an_app_from_packages_keeps_the_release_of_its_volumes() {
+    with_tiny(1, |lab| {
+        replace_packaged_image(lab, "httpd", "tiny");
+        let names = ok(lab, "image list -q").stdout;
+        let newest = names.lines().find(|name| name.starts_with("app/httpd:")).unwrap();
+        let oldest = newest.strip_suffix("-trixie").unwrap();
+        ok(lab, &format!("image tag tiny {oldest}"));
+        // Release 0.2.0 left volumes without any record of their image.
+        ok(lab, "volume add old.var.www.html --server s1");
+        for (name, image) in [("new", newest), ("old", oldest)] {
+            for _ in 0..2 {
+                ok(lab, &format!("get httpd {name} --from packages"));
+                assert_eq!(lab.container(name).image, image);
+                ok(lab, &format!("rm -f {name}"));
+                ok(lab, &format!("apps delete {name} --keep-volumes"));
+            }
+        }
+    });
+}
+
+#[test]
 fn an_app_is_not_installed_beside_its_renamed_container() {
     with_tiny(1, |lab| {
         lab.import("docker.io/louislam/uptime-kuma:2");

@@ -111,6 +111,29 @@ fn a_stack_builds_default_images_and_an_export_can_omit_them() {
 }
 
 #[test]
+fn a_database_keeps_its_release_in_a_stack_and_on_its_kept_volume() {
+    for (query, is_newest) in [("", true), ("&engine_version=15", false)] {
+        sim::test(1, async move |cluster| {
+            let image = async || cluster.get("/v1/dbs/db").await.unwrap()["spec"]["image"]["name"].take();
+            let path = format!("/v1/dbs?name=db{query}");
+            assert_succeeds(cluster, &request(cluster, Method::POST, &path, database()).await.unwrap()).await;
+            converge_services(cluster).await;
+            let first = image().await;
+            assert_eq!(first.as_str().unwrap().ends_with("-trixie"), is_newest);
+            cluster.send(Method::DELETE, "/v1/dbs/db", Value::Null).await.unwrap();
+            converge_services(cluster).await;
+
+            let tried = cluster.send(Method::POST, "/v1/dbs?name=db&dry_run=true", database()).await.unwrap();
+            assert_eq!(tried["images"][0], first);
+            let stack = json!({ "objects": [{ "kind": "db", "name": "db", "spec": database() }] });
+            assert_succeeds(cluster, &request(cluster, Method::PUT, "/v1/stacks/shop", stack.clone()).await.unwrap()).await;
+            assert_eq!(image().await, first);
+            assert_eq!(cluster.send(Method::PUT, "/v1/stacks/shop", stack).await.unwrap()["unchanged"], true);
+        });
+    }
+}
+
+#[test]
 fn omitted_ports_and_tls_get_defaults_and_given_ones_stay() {
     sim::test(2, async |cluster| {
         let stored = async |kind: &str, mut spec: Value| {

@@ -19,8 +19,10 @@ use crate::storage::{
 use api::{
     Result,
     backup::{Point, contents, session::Order},
+    trash::DefinitionKey,
 };
 use operation::Context;
+use plan::storage::trash::restored_definition;
 
 /// One step's view of a restore.
 pub struct Installer<'a> {
@@ -81,6 +83,10 @@ impl Installer<'_> {
             instance::wait_for_state(self.job.cluster(), |state| check::has_volume(state, to, &delivery.server)).await;
             let installed = self.ctx.transact(|txn, work| {
                 work.restored.installed.extend(work.restored.installing.take());
+                let image = self.rest.images.get(to).map(String::as_str);
+                if let Some(kept) = restored_definition(&txn.state(), to, image, txn.now()) {
+                    txn.put_at(DefinitionKey::Volume(to).key(), &kept)?;
+                }
                 database_volumes::stage_restored(txn, to, &delivery.server)
             });
             installed.await?;

@@ -6,9 +6,12 @@ use super::{
     records::{self, RecordRestore},
     source::Source,
 };
-use crate::storage::backups::{
-    BackupContext,
-    work::{Restored, VolumeOnServer},
+use crate::{
+    images::existing_data::check_same_release,
+    storage::backups::{
+        BackupContext,
+        work::{Restored, VolumeOnServer},
+    },
 };
 use api::{
     ClusterState, Error, Name, Result, Timestamp,
@@ -23,9 +26,12 @@ use api::{
     view::JobRequest,
 };
 use cluster::{Transaction, clock};
-use plan::backup::{contents as backup_contents, job::Request, omitted, restored_container};
+use plan::{
+    backup::{contents as backup_contents, job::Request, omitted, restored_container},
+    storage::data_images::saved_image,
+};
 use serde::{Deserialize, Serialize};
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 #[derive(Clone, Serialize, Deserialize)]
 pub struct WorkloadRestore {
@@ -44,6 +50,9 @@ pub struct WorkloadRestore {
     pub records: Vec<RecordRestore>,
     replace: bool,
     pub warnings: Vec<String>,
+    /// The image that wrote each volume, by the volume's name after the restore. It lists only images built from packages.
+    #[serde(default)]
+    pub images: BTreeMap<String, String>,
 }
 
 /// A job as it is restored.
@@ -54,14 +63,34 @@ pub struct SavedJob {
     plan: JobPlan,
 }
 
+/// Returns the value of [`WorkloadRestore::images`].
+fn saved_images(source: &Source, deliveries: &[Delivery]) -> BTreeMap<String, String> {
+    let mut images = BTreeMap::new();
+    for Delivery { origin, volumes, .. } in deliveries {
+        let Some(contents) = source.parts.get(origin) else { continue };
+        images.extend(volumes.iter().filter_map(|(from, to)| Some((to.clone(), saved_image(contents, from)?.to_owned()))));
+    }
+    images
+}
+
 impl WorkloadRestore {
     pub fn plan(job: &BackupContext, source: &Source, target: Subject, asked: &BackupRestore) -> Result<Self> {
         let (state, replace) = (job.cluster_state(), asked.replace);
-        let (deliveries, records, warnings) = Default::default();
+        let (deliveries, records, warnings, images) = Default::default();
         let kind = if matches!(source.subject, Subject::Job(_)) { ObjectKind::Job } else { ObjectKind::Container };
         let metadata = SavedMetadata::read(source, &ObjectRef::new(kind, source.subject.name()));
-        let mut restore =
-            Self { target, deliveries, container: None, job: None, shares_name: false, metadata, records, replace, warnings };
+        let mut restore = Self {
+            target,
+            deliveries,
+            container: None,
+            job: None,
+            shares_name: false,
+            metadata,
+            records,
+            replace,
+            warnings,
+            images,
+        };
         match &source.subject {
             Subject::Job(name) => restore.add_job(&state, source, name, asked)?,
             _ => restore.add_single(job, source, asked)?,
@@ -74,6 +103,7 @@ impl WorkloadRestore {
         for Delivery { server, volumes, .. } in restore.deliveries.iter_mut().filter(|_| asked.keep_volumes) {
             volumes.retain(|_, name| !check::has_volume(&state, name, server));
         }
+        restore.images = saved_images(source, &restore.deliveries);
         restore.check(&state, &Restored::default()).map(|()| restore)
     }
 
@@ -176,6 +206,10 @@ impl WorkloadRestore {
                 check::replaceable(state, &self.target, server, self.replace || is_own)?;
             }
             volumes.values().try_for_each(|volume| self.check_volume(state, volume, server, self.replace || is_own(volume)))?;
+        }
+        // A container or job is restored with its own image.
+        if self.template().is_none() {
+            self.images.iter().try_for_each(|(volume, image)| check_same_release(state, volume, image))?;
         }
         if let Subject::Db(name) = &self.target
             && backup_contents::database(state, name).is_some_and(|db| db.replica.is_some())

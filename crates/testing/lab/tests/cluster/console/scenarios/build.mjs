@@ -5,7 +5,7 @@ import { scenario } from "../support/browser.mjs";
 import { roost } from "../support/cluster.mjs";
 
 await roost("job add tiny 0 --name web -- /bin/sleep 600");
-const [image] = /app\/haproxy:\w+/.exec(await roost("image list -o json"));
+const [image] = /app\/haproxy:[\w-]+/.exec(await roost("image list -o json"));
 await roost(`image tag ${image} installed`);
 await roost(`image delete ${image}`);
 
@@ -13,7 +13,7 @@ async function setInstaller(script) {
   mkdirSync("base", { recursive: true });
   writeFileSync("base/apt-get", `#!/bin/sh\n[ $1 = update ] && exec echo Hit:1 local\n${script}\n`, { mode: 0o755 });
   writeFileSync("base/Dockerfile", "FROM installed\nCOPY apt-get /usr/bin/apt-get\n");
-  await roost("build -t packages/debian:bookworm base");
+  await roost("build -t packages/debian:trixie base");
 }
 
 async function begin(tab) {
