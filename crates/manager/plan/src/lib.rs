@@ -54,7 +54,7 @@ pub use planner::checker::check;
 pub use planner::proposal::{Note, Proposal, apply};
 pub use planner::propose::{propose, propose_with_baseline};
 pub use resource::proxy::backends::missing::{MissingBackend, missing_backend};
-pub use resource::proxy::certificates::{acme_hosts, order_due};
+pub use resource::proxy::certificates::{acme_hosts, is_retired, order_due, served_certificate};
 pub use resource::{
     Expansion, admit_record, builtin,
     db::{advance_upgrade, clients::database_allowing, upgrade_helper},

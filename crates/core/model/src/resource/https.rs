@@ -116,6 +116,11 @@ impl Frontend<'_> {
         out
     }
 
+    /// Whether the certificate that a CA has issued for the host name is served, instead of the one in the spec.
+    pub fn serves_issued(&self, issued: &Issued) -> bool {
+        self.acme.is_some() && issued.tls.is_some() && !(issued.retired && self.tls.is_some())
+    }
+
     /// Whether the frontend's host name, which may be a wildcard, matches `host`.
     pub fn matches_host(&self, host: &str) -> bool {
         self.host.is_some_and(|own| own == host || own.strip_prefix('*').is_some_and(|rest| host.ends_with(rest)))
@@ -181,6 +186,10 @@ pub struct Issued {
     /// The number of consecutive certificates that were replaced within a day of being received.
     #[serde(default)]
     pub early_renewals: u32,
+    /// Whether the host name has stopped using ACME since the certificate was issued. The certificate may have expired, or be
+    /// from a CA that was only tried, so it does not replace a user's certificate when ACME is requested again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub retired: bool,
 }
 
 /// The period in which the CA recommends renewing a certificate (RFC 9773).

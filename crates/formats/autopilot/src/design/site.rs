@@ -42,6 +42,8 @@ fn certificate(facts: &Facts, host: &str) -> (StackSite, String) {
     let is_asked = asked.self_signed || asked.tls.is_some() || asked.acme.is_some();
     let Certificate { self_signed, tls, acme } = if is_asked { asked } else { &before };
     let acme = acme.clone().filter(|acme| acme.url != LETS_ENCRYPT || !is_private(host));
+    // An order that cannot be made does not take away the site's own certificate.
+    let tls = if tls.is_none() && acme.is_none() && !*self_signed { &before.tls } else { tls };
     let text = match (&acme, tls) {
         (Some(acme), _) => format!("from {}, with the contact {}", acme.url, acme.email),
         (None, Some(_)) => "your own".to_owned(),

@@ -4,7 +4,7 @@
 //! certificate that is already stored, so a record can still be changed if a later release validates more strictly.
 
 use api::{
-    Error, Name, Result, Timestamp,
+    ClusterState, Error, Name, Result, Timestamp,
     collections::CollectMap as _,
     resource::{Lb, Record, Secret, Spec, Tls, Webserver, webserver::REDIRECT},
     view::SummaryLine,
@@ -137,9 +137,14 @@ fn sorted_chain(tls: &Tls, known: Option<&Tls>, open: Decrypt<'_>) -> Result<Arc
 
 /// Rejects an expired certificate that would replace a valid one. The user has picked the wrong file, which would take the site
 /// down.
-pub fn check_expiry(spec: &Spec, before: Option<&Spec>, now: Timestamp) -> Result<()> {
+pub fn check_expiry(state: &ClusterState, spec: &Spec, before: Option<&Spec>, now: Timestamp) -> Result<()> {
+    let known = before.map(Spec::frontends).unwrap_or_default();
+    // A load balancer has one certificate, whatever its host name.
+    let is_balancer = matches!(spec, Spec::Lb(_));
     for front in spec.frontends() {
-        let (Some(new), Some(old)) = (front.tls, stored_certificate(before, front.host.unwrap_or_default())) else { continue };
+        let earlier = known.iter().find(|known| is_balancer || known.host == front.host);
+        let old = earlier.and_then(|earlier| plan::served_certificate(state, *earlier));
+        let (Some(new), Some(old)) = (plan::served_certificate(state, front), old) else { continue };
         if new.certificate != old.certificate
             && let Some(expired) = site::expiry(&new.certificate).filter(|expires| *expires < now)
             && let Some(valid) = site::expiry(&old.certificate).filter(|expires| *expires > now)

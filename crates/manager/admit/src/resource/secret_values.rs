@@ -20,7 +20,7 @@ const PASSWORD_MAX: usize = 256;
 const CREDENTIAL_MAX: usize = 4_096;
 
 /// Rejects missing secrets, and new certificates and keys that are corrupt or do not match.
-pub fn check(mut record: Record, before: Option<&Record>, secrets: &Keys, now: Timestamp) -> Result<Record> {
+pub fn check(mut record: Record, before: Option<&Record>, secrets: &Keys) -> Result<Record> {
     if let Some((what, _)) = record.spec.secrets().into_iter().find(|(_, secret)| secret.sealed.is_none()) {
         let error = Error::usage(format!("{what} is missing"));
         let is_key = record.spec.frontends().iter().filter_map(|front| front.tls).any(|tls| tls.key.sealed.is_none());
@@ -34,7 +34,6 @@ pub fn check(mut record: Record, before: Option<&Record>, secrets: &Keys, now: T
     }
     let before = before.map(|before| &before.spec);
     https::check(&mut record.spec, &record.name, before, &|key| decrypt_secret(key, secrets))?;
-    https::check_expiry(&record.spec, before, now)?;
     Ok(record)
 }
 

@@ -73,7 +73,7 @@ pub fn admit_record(state: &ClusterState, record: Record, before: Option<&Record
     proxy::instances::check(state, &record, before)?;
     let before = before.map(|before| &before.spec);
     listen_ports::check(&record.name, &record.spec, before)?;
-    let spec = match (record.spec.clone(), before) {
+    let mut spec: Spec = match (record.spec.clone(), before) {
         (Spec::Db(spec), Some(Spec::Db(before))) => db::clients::admit(state, &record, spec, Some(before))?.into(),
         (Spec::Db(spec), _) => db::clients::admit(state, &record, spec, None)?.into(),
         (Spec::Lb(spec), Some(Spec::Lb(before))) => proxy::load_balancer::admit(state, &record.name, spec, Some(before))?.into(),
@@ -88,6 +88,9 @@ pub fn admit_record(state: &ClusterState, record: Record, before: Option<&Record
         (Spec::Vservice(spec), _) => crate::network::vservices::allocate(state, &record.name, spec)?.into(),
         (spec, _) => spec,
     };
+    if let Some(before) = before {
+        proxy::certificates::keep_until_issued(state, &mut spec, before);
+    }
     Ok(Record { spec, ..record })
 }
 

@@ -18,7 +18,7 @@ use cluster::{CachedState, Cluster, clock, codec::decode, keyring};
 use schedule::{Checks, LONGEST_PAUSE};
 use service::{infrastructure::agents::Agents, state::view};
 use sha2::{Digest as _, Sha256};
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 use wire::certificates::acme::{Account, Failure, RenewalInfo};
 
 /// The delay after a failed write to the store. Without it, the next certificate would be ordered at once, and could not be
@@ -44,12 +44,7 @@ pub fn start(scope: &Scope, cluster: &Cluster, agents: &Agents) {
 /// CA. If nothing is due, waits until something may be.
 async fn reconcile(cluster: &Cluster, agents: &Agents, state: &ClusterState, checks: &mut Checks) -> Result<()> {
     let (ordered, now) = (plan::acme_hosts(state), clock::now());
-    // An unused certificate is retained until it expires, because a CA issues only a few per name each week.
-    let unused: Vec<_> =
-        state.issued.iter().filter(|(host, one)| !ordered.contains_key(host.as_str()) && one.expires < Some(now)).collect();
-    for (host, _) in unused {
-        cluster.transact(&ACTOR, false, |txn| txn.delete(format!("{}{host}", store_key::ISSUED))).await?;
-    }
+    retire_unused(cluster, state, &ordered).await?;
     checks.retain(|host| ordered.contains_key(host));
     let all: Vec<_> = ordered.iter().map(|(&host, &acme)| (host, acme, state.issued.get(host).map(|one| &**one))).collect();
     let orders = all.iter().map(|&(host, acme, issued)| (plan::order_due(acme, issued).unwrap_or_default(), host, acme));
@@ -70,6 +65,22 @@ async fn reconcile(cluster: &Cluster, agents: &Agents, state: &ClusterState, che
     let pause = next.map_or(LONGEST_PAUSE, |due| due.since(now));
     let is_other = |cached: &CachedState| !cached.state.records.is_same(&state.records);
     let _ = tokio::time::timeout(pause.duration(), cluster.subscribe().wait_for(is_other)).await;
+    Ok(())
+}
+
+/// Marks the certificates that no site orders as retired, and those that return to use as current. An unused certificate is retained
+/// until it expires, because a CA issues only a few per name each week.
+async fn retire_unused(cluster: &Cluster, state: &ClusterState, ordered: &BTreeMap<&str, &Acme>) -> Result<()> {
+    let now = clock::now();
+    for (host, issued) in state.issued.clone() {
+        let acme = ordered.get(host.as_str()).copied();
+        let retired = plan::is_retired(acme, &issued, now);
+        if acme.is_none() && issued.expires < Some(now) {
+            cluster.transact(&ACTOR, false, |txn| txn.delete(format!("{}{host}", store_key::ISSUED))).await?;
+        } else if retired != issued.retired {
+            edit(cluster, &host, |issued| issued.retired = retired).await?;
+        }
+    }
     Ok(())
 }
 
@@ -125,6 +136,9 @@ async fn order(cluster: &Cluster, account: &Account, host: &str, acme: &Acme) ->
     let replaced = state.issued.get(host).filter(|issued| issued.url == acme.url).and_then(|issued| issued.tls.as_ref());
     let (certificate, key) = account.order(host, dns, replaced.map(|tls| &*tls.certificate)).await?;
     wire::certificates::site::check_pair(&certificate, &key)?;
+    if !wire::certificates::site::covers(&certificate, host) {
+        return Err(Error::failed(format!("the CA sent a certificate that is not valid for {host}")).into());
+    }
     let sealed = keyring::current_key(cluster)?.seal(base64::engine::general_purpose::STANDARD.encode(key).as_bytes());
     Ok(Tls { certificate: certificate.into(), key: Secret { value: None, sealed: Some(sealed.into()) } })
 }

@@ -34,6 +34,7 @@ pub fn record_certificate(issued: &mut Issued, tls: &Tls, now: Timestamp) {
     issued.early_renewals = if was_early { issued.early_renewals.saturating_add(1) } else { 0 };
     (issued.tls, issued.expires) = (Some(tls.clone()), wire::certificates::site::expiry(&tls.certificate));
     (issued.received, issued.window, issued.failures, issued.error) = (Some(now), None, 0, None);
+    issued.retired = false;
     // If the clock is far ahead, every certificate appears expired on arrival.
     let life = issued.expires.map(|end| end.since(now).0).filter(|life| *life > 0);
     issued.due = now.after(life.map_or(LONGEST_PAUSE, |life| Span(life * 2 / 3)));

@@ -30,7 +30,7 @@ pub fn list_in(state: &ClusterState, scope: ProjectScope) -> Vec<CertificateView
         CertificateView {
             host: host.to_owned(),
             served_by: record.name.clone(),
-            expires: issued.and_then(|issued| issued.expires).or_else(|| site::expiry(&front.tls?.certificate)),
+            expires: plan::served_certificate(state, front).and_then(|tls| site::expiry(&tls.certificate)),
             renews,
             error: renews.and(issued).and_then(|issued| issued.error.clone()),
         }

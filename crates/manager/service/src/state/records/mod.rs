@@ -67,7 +67,8 @@ pub(crate) fn admit_content(cluster: &Cluster, state: &ClusterState, record: Rec
     if let Spec::Autoscaler(rule) = &mut record.spec {
         *rule = plan::autoscale::admit(state, &record.name, rule.clone())?;
     }
-    let mut fresh = admit::secret_values::check(record, before, cluster.keys(), clock::now())?;
+    let mut fresh = admit::secret_values::check(record, before, cluster.keys())?;
+    admit::https::check_expiry(state, &fresh.spec, before.map(|before| &before.spec), clock::now())?;
     // A version whose encryption key was abandoned cannot be restored.
     fresh.history.retain_mut(|old| old.sealed_values().iter().all(|value| cluster.keys().open(value).is_ok()));
     admit::resource::check_total_size(state, &fresh)?;
