@@ -90,8 +90,8 @@ impl RecoveredStore {
     }
 
     /// Prepares the saved cluster state for `manager`: drops temporary containers and the images that `parts` lacks, adds the
-    /// containers saved in `parts`, and pauses backups and fleets. With `gather`, the manager becomes the only server. Returns notes for the
-    /// user.
+    /// containers saved in `parts`, and pauses backups, fleets and providers of floating IPs. With `gather`, the manager becomes
+    /// the only server. Returns notes for the user.
     pub fn adapt(&mut self, manager: &ServerSpec, parts: &ServerContents, gather: bool) -> Result<Vec<String>> {
         let (before, state) = (self.state.clone(), &mut self.state);
         state.servers.insert(manager.name.clone(), Arc::new(manager.clone()));
@@ -112,6 +112,7 @@ impl RecoveredStore {
         }
         notes.extend(self.pause_backups());
         notes.extend(self.pause_fleets());
+        notes.extend(self.pause_floating_ips());
         notes.extend(self.keep_dependents());
         Ok(notes)
     }
@@ -172,6 +173,19 @@ impl RecoveredStore {
                 notes.push(format!("fleet {name} is paused, to resume it: roost fleet set {name} --resume"));
             }
             self.state.fleets.insert(name, fleet);
+        }
+        notes
+    }
+
+    /// Pauses the floating IPs that have a provider. A trial recovery must not take the addresses of the real cluster.
+    fn pause_floating_ips(&mut self) -> Vec<String> {
+        let (mut notes, before) = (Vec::new(), self.state.records.clone());
+        for known in before.without_manifests() {
+            let mut record = Record::clone(known);
+            let Some(vip) = record.spec.floating_ip_mut().filter(|vip| vip.provider.is_some()) else { continue };
+            vip.paused = true;
+            notes.push(format!("the floating IP {} is paused, to resume it: roost vip resume {}", vip.address, known.name));
+            self.state.records.insert(Arc::new(record));
         }
         notes
     }

@@ -13,7 +13,7 @@ pub use cluster::{
     bootstrap, recover,
     replication::{Replication, membership, should_embed},
 };
-pub use service::infrastructure::fleets::provider;
+pub use service::infrastructure::provider;
 
 use base::supervise::Scope;
 use cluster::Cluster;

@@ -34,7 +34,7 @@ mod tests;
 
 pub use explain::job_kinds::why;
 pub use explain::path_check::{PathCheck, path_checks};
-pub use explain::service_chain::{ChainBuilder, ProbeResults};
+pub use explain::service_chain::{ChainBuilder, ProbeResults, RouteStatus};
 pub use explain::why::remedy;
 pub use network::address::may_be_of_others;
 pub use network::dns_names::{address, name_table};
@@ -64,6 +64,7 @@ pub use resource::{
     proxy::{
         backends::{backend_services, proxy_for_container},
         instances::{renames, with_renames},
+        vip::{AddressRoute, address_route},
     },
 };
 pub use schedule::labels::{is_allowed as allows_server, server_labels};

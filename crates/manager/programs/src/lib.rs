@@ -13,5 +13,6 @@ pub mod haproxy;
 pub mod keepalived;
 pub mod nginx;
 pub mod proxy;
+pub mod routed_address;
 
 pub use config_dir::{ConfigDir, ConfigFile};

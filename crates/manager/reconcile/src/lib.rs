@@ -15,6 +15,7 @@ mod committed_images;
 mod databases;
 mod draining;
 mod fleets;
+mod floating_ips;
 mod git;
 mod guards;
 mod image_replication;
@@ -66,7 +67,8 @@ pub fn start(all: &Services) {
     keyring::start(scope, cluster);
     services::start(scope, cluster, discovery);
     service_backends::start(scope, cluster, discovery);
-    certificates::start(scope, cluster, agents);
+    certificates::start(scope, cluster, agents, all.managed_services().programs());
+    floating_ips::start(scope, cluster, all.managed_services());
     backups::start(scope, cluster, &all.backups);
     alerts::start(all);
 }

@@ -11,11 +11,9 @@ use crate::{
     images::{Build, Images, creation::Creation, registry::Registry, updates::ImageUpdates},
     infrastructure::{
         agents::Agents,
-        fleets::{
-            Fleets,
-            provider::{NoProviders, Providers},
-        },
+        fleets::Fleets,
         managers::Managers,
+        provider::{NoProviders, ProviderPrograms, Providers},
         servers::{Assignments, Heartbeats, Monitor, ReportBases, Servers, Sessions},
     },
     kubernetes::manifests::Manifests,
@@ -65,7 +63,7 @@ pub struct Assembly {
     /// The port of the manager's API.
     pub port: u16,
     pub meters: Arc<Meters>,
-    /// Creates and deletes the machines of fleets.
+    /// Creates and deletes the machines of fleets, routes floating IPs and writes DNS challenges.
     pub providers: Arc<dyn Providers>,
     /// The directory for the copies of git repositories. It holds only what the next push or poll brings again.
     pub repositories: std::path::PathBuf,
@@ -133,6 +131,7 @@ impl Services {
             transfers: transfers.clone(),
         };
         let traffic = Traffic::new(&agents);
+        let managed = ManagedServices::new(&cluster, &agents, ProviderPrograms::new(&cluster, &authority, &providers));
         let services = Self {
             alerts: Alerts::new(&cluster),
             app_memory: Arc::default(),
@@ -149,7 +148,6 @@ impl Services {
             tokens,
             autoscalers: Autoscalers::new(&cluster, &agents, &traffic),
             traffic,
-            managed: ManagedServices::new(&cluster, &agents),
             instances: Instances::new(&cluster, &agents),
             discovery: Discovery::default(),
             shared_storage: SharedStorage::new(&cluster, &agents),
@@ -157,7 +155,8 @@ impl Services {
             backups: Backups::new(&cluster, &agents, &operations, &authority),
             webhooks: Webhooks::new(&cluster),
             secret_keys: SecretKeys::new(&cluster),
-            databases: Databases::new(&cluster, &agents, &operations),
+            databases: Databases::new(&cluster, &agents, &operations, &managed),
+            managed,
             cluster,
             scope,
             authority,

@@ -229,7 +229,7 @@ impl Lb {
             (!haproxy && self.proxy_protocol, "only haproxy speaks the PROXY protocol"),
             (http && self.is_secure() && self.port == 443, "port 443 is for HTTPS: choose another for plain HTTP"),
             (
-                !http && self.acme.as_ref().is_some_and(|acme| !acme.dns),
+                !http && self.acme.as_ref().is_some_and(|acme| !acme.uses_dns()),
                 "a tcp balancer cannot answer an HTTP challenge: add --acme-dns",
             ),
             (self.port == 0, "a port is a number from 1 to 65535"),
@@ -328,7 +328,15 @@ mod tests {
         let lb = |key_id: &str, key: Option<&str>| {
             let hmac_key = Secret { value: key.map(str::to_owned), sealed: None };
             let eab = Some(crate::resource::frontend::https::ExternalAccount { key_id: key_id.to_owned(), hmac_key });
-            let acme = Acme { email: "a@b.example".into(), url: "https://ca".into(), ca: None, dns: false, attempt: 0, eab };
+            let acme = Acme {
+                email: "a@b.example".into(),
+                url: "https://ca".into(),
+                ca: None,
+                dns: false,
+                dns_provider: None,
+                attempt: 0,
+                eab,
+            };
             Lb { acme: Some(acme), ..Lb::default() }
         };
         let key = |lb: Lb| lb.acme.unwrap().eab.unwrap().hmac_key;

@@ -150,6 +150,16 @@ impl Spec {
             _ => None,
         }
     }
+
+    /// Like [`Self::floating_ip`], for changing it.
+    pub const fn floating_ip_mut(&mut self) -> Option<&mut Vip> {
+        match self {
+            Self::Vip(vip) => Some(vip),
+            Self::Lb(lb) => lb.vip.as_mut(),
+            Self::Webserver(webserver) => webserver.vip.as_mut(),
+            _ => None,
+        }
+    }
 }
 
 /// A stored resource: its spec and metadata.

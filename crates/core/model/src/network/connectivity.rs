@@ -3,7 +3,7 @@
 use crate::primitives::name::{InstanceId, Target};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 
 /// The maximum number of probes that an agent runs for one request.
 pub const ATTEMPTS_MAX: usize = 4_096;
@@ -30,9 +30,9 @@ pub enum ProbeKind {
     },
     /// Opens a TCP connection.
     Connect(std::net::SocketAddrV4),
-    /// Checks with ARP whether a machine on one of the server's links has this address. The outcome is `Refused` if the address
-    /// is in none of the server's subnets.
-    Neighbour(Ipv4Addr),
+    /// Checks with ARP or neighbour discovery whether a machine on one of the server's links has this address. The outcome is
+    /// `Refused` if the address is in none of the server's subnets.
+    Neighbour(IpAddr),
     /// Resolves a name at a DNS server.
     Resolve {
         /// The DNS server's address.

@@ -38,6 +38,10 @@ pub struct Acme {
     /// Use the DNS-01 challenge instead of HTTP-01.
     #[serde(default)]
     pub dns: bool,
+    /// The provider that writes the record of a DNS-01 challenge: the `NAME` of a program `roost-provider-NAME` on the managers, or
+    /// the absolute path of a program there. It implies `dns`. Default: the manager answers the challenge itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dns_provider: Option<String>,
     /// A retry counter. Increasing it repeats a failed order immediately.
     #[serde(default)]
     pub attempt: u64,
@@ -131,6 +135,11 @@ impl Frontend<'_> {
 const HOST_MAX: usize = 200;
 
 impl Acme {
+    /// Whether the host name is validated by DNS-01.
+    pub const fn uses_dns(&self) -> bool {
+        self.dns || self.dns_provider.is_some()
+    }
+
     /// The key identifier of the external account.
     pub fn key_id(&self) -> Option<&str> {
         self.eab.as_ref().map(|eab| eab.key_id.as_str())
@@ -149,8 +158,13 @@ impl Acme {
             _ if !is_address => Some(format!("{email:?} is not an e-mail address: the CA needs one for the account")),
             _ if !url.starts_with("https://") => Some(format!("{url:?} is not an ACME directory: it begins with https://")),
             None => Some("a certificate needs a host name: give the load balancer a URL".to_owned()),
-            Some(host) if host.starts_with('*') && !self.dns => Some(format!("a CA issues {host} only by DNS: add --acme-dns")),
-            Some(_) => self.eab.as_ref().and_then(ExternalAccount::validate),
+            Some(host) if host.starts_with('*') && !self.uses_dns() => {
+                Some(format!("a CA issues {host} only by DNS: add --acme-dns, or --acme-dns-provider NAME"))
+            }
+            Some(_) => {
+                let provider = self.dns_provider.as_deref().and_then(validate::provider_program);
+                provider.or_else(|| self.eab.as_ref().and_then(ExternalAccount::validate))
+            }
         }
     }
 }
@@ -223,7 +237,7 @@ mod tests {
     fn acme(key_id: &str, key: Option<&str>) -> Acme {
         let hmac_key = Secret { value: key.map(|key| STANDARD.encode(key)), sealed: None };
         let eab = Some(ExternalAccount { key_id: key_id.to_owned(), hmac_key });
-        Acme { email: "a@b.example".into(), url: "https://ca".into(), ca: None, dns: false, attempt: 0, eab }
+        Acme { email: "a@b.example".into(), url: "https://ca".into(), ca: None, dns: false, dns_provider: None, attempt: 0, eab }
     }
 
     #[test]
@@ -231,6 +245,15 @@ mod tests {
         for text in ["-_-_-w", "-_-_-w==", "+/+/+w==\r\n", " +/+/\n+w\n"] {
             assert_eq!(ExternalAccount::decode_key(text).unwrap(), [0xfb, 0xff, 0xbf, 0xfb], "{text:?}");
         }
+    }
+
+    #[test]
+    fn a_provider_of_dns_allows_a_wildcard() {
+        let with =
+            |provider: &str| Acme { dns_provider: Some(provider.to_owned()), ..acme("kid", None) }.validate(Some("*.a.example"));
+        assert_eq!((with("nsupdate"), with("/opt/dns")), (None, None));
+        assert!(with("../dns").unwrap().contains("is not a provider"));
+        assert!(acme("kid", None).validate(Some("*.a.example")).unwrap().contains("only by DNS"));
     }
 
     #[test]

@@ -142,7 +142,8 @@ fn flags_are_remembered_exactly() {
 fn no_public_ca_is_asked_for_a_private_host() {
     let site = |host: &str, url: &str| {
         let mut facts = facts_after(&[], exposing(&[]), &format!("--url {host}"));
-        let acme = Acme { email: "a@b.org".into(), url: url.into(), ca: None, dns: false, attempt: 0, eab: None };
+        let acme =
+            Acme { email: "a@b.org".into(), url: url.into(), ca: None, dns: false, dns_provider: None, attempt: 0, eab: None };
         facts.certificate.acme = Some(acme);
         let site = spec(&design(&facts).unwrap(), ObjectKind::Site, host);
         (site["self_signed"] == true, site["acme"].is_object())

@@ -51,6 +51,9 @@ pub struct AcmeArgs {
     /// Use the DNS challenge; delegate _acme-challenge.HOST to the manager's server with an NS record
     #[arg(long)]
     pub acme_dns: bool,
+    /// Use the DNS challenge, and let the program roost-provider-NAME on the managers write its record
+    #[arg(long, value_name = "NAME", conflicts_with = "acme_dns")]
+    pub acme_dns_provider: Option<String>,
     /// The key identifier of an external account binding, for a CA that requires one
     #[arg(long, value_name = "ID", requires = "acme_eab_key_file", allow_hyphen_values = true)]
     pub acme_eab_kid: Option<String>,
@@ -77,6 +80,7 @@ impl AcmeArgs {
             url: self.acme_url.clone().unwrap_or_else(|| LETS_ENCRYPT.to_owned()),
             ca: self.acme_ca.as_deref().map(read_certificates).transpose()?.map(Into::into),
             dns: self.acme_dns,
+            dns_provider: self.acme_dns_provider.clone(),
             attempt: base::env::now_millis(),
             eab: self.external_account()?,
         }))
@@ -180,19 +184,23 @@ pub fn ascii_url(url: &str) -> Result<String> {
 pub async fn wait_until_issued(client: &Client, host: &str) -> Result<()> {
     message::note(&format!("  waiting for the certificate of {host}"));
     let begun = base::env::timer();
-    let why = loop {
+    let (why, expires) = loop {
         let all: Vec<CertificateView> = client.get(path::CERTIFICATES).await?;
+        let expires = all.iter().find(|one| one.host == host).and_then(|one| one.expires);
         match all.into_iter().find(|one| one.host == host && one.renews.is_some()) {
-            Some(CertificateView { error: Some(why), .. }) => break why,
+            Some(CertificateView { error: Some(why), expires, .. }) => break (why, expires),
             Some(_) => {
                 progress::wait_for_routes(client).await;
                 return Ok(());
             }
-            None if begun.elapsed() > ISSUE_TIMEOUT => break "the CA has not answered yet".to_owned(),
+            None if begun.elapsed() > ISSUE_TIMEOUT => break ("the CA has not answered yet".to_owned(), expires),
             None => tokio::time::sleep(POLL_INTERVAL).await,
         }
     };
-    let error = Error::not_placed(format!("{host} has no certificate yet: {why}"));
+    let error = match expires {
+        Some(expires) => Error::not_placed(format!("{host} keeps its certificate, which expires at {expires}: {why}")),
+        None => Error::not_placed(format!("{host} has no certificate yet: {why}")),
+    };
     Err(error.detail("the site is kept, and the order is repeated later").hint("see: roost certificates"))
 }
 

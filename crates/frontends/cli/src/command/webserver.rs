@@ -21,7 +21,7 @@ use api::{
 };
 use clap::{Args, Subcommand, ValueEnum};
 use ipnet::IpNet;
-use std::{collections::BTreeMap, net::Ipv4Addr};
+use std::{collections::BTreeMap, net::IpAddr};
 use wire::client::Client;
 
 #[derive(Subcommand)]
@@ -58,7 +58,10 @@ pub struct AddArgs {
     pub servers: Vec<Name>,
     /// A floating IP that moves to a server where Nginx is up
     #[arg(long, value_name = "IP")]
-    pub vip: Option<Ipv4Addr>,
+    pub vip: Option<IpAddr>,
+    /// Let the program roost-provider-NAME on the managers route the floating IP, so that the servers need no shared link
+    #[arg(long, value_name = "NAME", requires = "vip")]
+    pub vip_provider: Option<String>,
     /// Name of the web server (default: nginx1, nginx2, …)
     #[arg(short, long)]
     pub name: Option<Name>,
@@ -96,6 +99,9 @@ pub struct SetArgs {
     /// The new value
     #[arg(required = true)]
     pub value: Vec<String>,
+    /// For the setting vip: the program roost-provider-NAME on the managers that routes the address
+    #[arg(long, value_name = "NAME")]
+    pub vip_provider: Option<String>,
     #[command(flatten)]
     pub change: DryRunArgs,
 }
@@ -169,9 +175,14 @@ fn balancer_ranges(values: &[String]) -> Result<Vec<IpNet>> {
 
 async fn set(client: &Client, args: &SetArgs) -> Result<u8> {
     let (which, value) = (ResourceRef { kind: Kind::Webserver, name: &args.name }, args.value.join(","));
+    if args.vip_provider.is_some() && !matches!(args.setting, Setting::Vip) {
+        return Err(Error::usage("--vip-provider belongs to the setting vip"));
+    }
     match args.setting {
         Setting::Servers => placement::set_servers(client, which, &placement::parse_servers(&value)?, &args.change).await,
-        Setting::Vip => placement::set_vip::<Webserver>(client, which, &value, &args.change).await,
+        Setting::Vip => {
+            placement::set_vip::<Webserver>(client, which, (&value, args.vip_provider.as_deref()), &args.change).await
+        }
         Setting::ProxyProtocolFrom => {
             let ranges = balancer_ranges(&args.value)?;
             let replace = |spec: &mut Webserver| {
@@ -196,7 +207,7 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
     let publish = args.publish.iter().map(|PortArg(port)| *port).collect();
     let image = requested_image(args.image);
     let server = args.servers.first().cloned().ok_or_else(|| Error::usage("a web server needs at least one server"))?;
-    let vip = args.vip.map(|address| vip::new_spec(args.servers.clone(), address, None));
+    let vip = args.vip.map(|address| vip::new_spec(args.servers.clone(), address, args.vip_provider.clone()));
     let spec = Webserver {
         server,
         servers: args.servers.clone(),

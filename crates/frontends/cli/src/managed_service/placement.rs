@@ -25,7 +25,7 @@ use api::{
     view::{ChangeSummary, ContainerView, InstanceState, ProxyMoveRequest},
 };
 use serde::{Serialize, de::DeserializeOwned};
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 use wire::client::Client;
 
 /// The spec of a service that runs on a list of servers.
@@ -111,20 +111,24 @@ pub async fn set_image<S: MultiServerSpec>(
     Ok(0)
 }
 
-/// Adds the floating IP with this address, or removes it if `value` is `none`.
+/// Adds the floating IP with the address `value` and an optional provider, or removes it if `value` is `none`.
 pub async fn set_vip<S: MultiServerSpec>(
     client: &Client,
     which: ResourceRef<'_>,
-    value: &str,
+    (value, provider): (&str, Option<&str>),
     change: &DryRunArgs,
 ) -> Result<u8> {
-    let wrong = |_| Error::usage(format!("{value:?} is not a value for this setting: use an IPv4 address or none"));
-    let address = Some(value).filter(|value| *value != "none").map(str::parse::<Ipv4Addr>).transpose().map_err(wrong)?;
+    let wrong = |_| Error::usage(format!("{value:?} is not a value for this setting: use an IP address or none"));
+    let address = Some(value).filter(|value| *value != "none").map(str::parse::<IpAddr>).transpose().map_err(wrong)?;
     let (_, before): (_, S) = resource::get(client, which.kind, which.name).await?;
+    let provider = provider.map(str::to_owned);
     let wanted = match (address, before.vip()) {
+        (None, _) if provider.is_some() => return Err(Error::usage("--vip-provider needs the address that the provider routes")),
         (None, _) => None,
-        (Some(address), Some(known)) if known.address == address => Some(known.clone()),
-        (Some(address), _) => Some(vip::new_spec(before.servers().to_vec(), address, None)),
+        (Some(address), Some(known)) if known.address == address => {
+            Some(Vip { provider: provider.or_else(|| known.provider.clone()), ..known.clone() })
+        }
+        (Some(address), _) => Some(vip::new_spec(before.servers().to_vec(), address, provider)),
     };
     let edit = |spec: &mut S| {
         spec.set_vip(wanted.clone());

@@ -91,7 +91,7 @@ fn addresses(view: &RecordView, servers: &[ServerView]) -> Vec<IpAddr> {
     let homes = servers
         .iter()
         .filter(|server| is_published && view.runs.iter().any(|runs| runs.server.as_ref() == Some(&server.spec.name)));
-    let floating = view.record.spec.floating_ip().map(|vip| vip.address.into());
+    let floating = view.record.spec.floating_ip().map(|vip| vip.address);
     floating
         .into_iter()
         .chain(homes.map(|server| server.spec.address))

@@ -1,4 +1,4 @@
-//! The providers of fleets on a real manager: `spare`, `sandbox`, and programs that speak the provider protocol.
+//! The providers on a real manager: `spare`, `sandbox`, and programs that speak the provider protocol.
 
 mod process;
 mod program;
@@ -26,8 +26,12 @@ async fn call<T: DeserializeOwned>(fleet: &Caller, verb: &str, input: Value) -> 
         SANDBOX => sandbox::ask(verb, input).await?,
         provider => program::run(&program::find(provider)?, verb, &input).await?,
     };
+    decode(&output)
+}
+
+fn decode<T: DeserializeOwned>(output: &[u8]) -> Result<T, Failure> {
     let invalid = |error| Failure::new(process::hide_credentials(&format!("the answer does not follow the protocol: {error}")));
-    serde_json::from_slice(&output).map_err(invalid)
+    serde_json::from_slice(output).map_err(invalid)
 }
 
 impl Providers for Local {
@@ -66,5 +70,9 @@ impl Providers for Local {
             SPARE => Box::pin(spare::install(fleet, name)),
             _ => Box::pin(async move { ssh::install(name, &destination, fleet.spec.worker).await }),
         }
+    }
+
+    fn run<'a>(&'a self, provider: &'a str, verb: &'a str, input: Value) -> Answer<'a, Value> {
+        Box::pin(async move { decode(&program::run(&program::find(provider)?, verb, &input).await?) })
     }
 }

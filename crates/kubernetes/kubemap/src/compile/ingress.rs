@@ -1,7 +1,7 @@
 //! Ingresses. Several can share a host name, so all those of a namespace are compiled together, to sites of a web server.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 
 use api::resource::frontend::backend::{BackendTarget, Scheme};
 use api::resource::frontend::visitors::VisitorOptions;
@@ -274,14 +274,14 @@ fn unusable(state: &ClusterState, place: &BackendTarget) -> Option<String> {
 }
 
 /// Returns the addresses of the web servers that serve a project's Ingresses.
-pub fn addresses(state: &ClusterState, project: ProjectId) -> Vec<Ipv4Addr> {
+pub fn addresses(state: &ClusterState, project: ProjectId) -> Vec<IpAddr> {
     let mut all = BTreeSet::new();
     for record in state.records.of_kind(Kind::Webserver) {
         let Spec::Webserver(own) = &record.spec else { continue };
         let project_of = |site: &Site| if site.project.is_default() { record.name.project() } else { site.project };
         if own.sites.values().any(|site| site.ingress && project_of(site) == project) {
             let servers = own.all_servers().iter().filter(|_| own.vip.is_none()).filter_map(|name| state.servers.get(name));
-            all.extend(servers.filter_map(|server| if let IpAddr::V4(address) = server.address { Some(address) } else { None }));
+            all.extend(servers.map(|server| server.address).filter(IpAddr::is_ipv4));
             all.extend(own.vip.as_ref().map(|vip| vip.address));
         }
     }

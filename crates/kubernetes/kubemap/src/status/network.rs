@@ -61,7 +61,7 @@ pub(super) fn ingress(snapshot: Snapshot<'_>, stored: Stored<'_>) -> Value {
     if stored.manifest.waiting.is_some() {
         return json!({"loadBalancer": {}});
     }
-    load_balancer(crate::compile::ingress::addresses(snapshot.state, snapshot.project).into_iter().map(IpAddr::V4))
+    load_balancer(crate::compile::ingress::addresses(snapshot.state, snapshot.project).into_iter())
 }
 
 /// Returns the status that another controller has written.

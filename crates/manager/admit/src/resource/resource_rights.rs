@@ -267,8 +267,11 @@ impl Change<'_> {
     fn check_acme(&self, project: ProjectId, front: Frontend<'_>, known: Option<Frontend<'_>>) -> Result<()> {
         let Some((host, acme)) = front.host.zip(front.acme) else { return Ok(()) };
         let known = known.filter(|known| known.host == front.host).and_then(|known| known.acme);
-        if known.is_some_and(|known| known.url == acme.url && known.dns == acme.dns) {
+        if known.is_some_and(|known| known.url == acme.url && known.dns == acme.dns && known.dns_provider == acme.dns_provider) {
             return Ok(());
+        }
+        if acme.dns_provider.is_some() {
+            require(self.actor, Verb::Administer, "the manager runs the program of a provider")?;
         }
         if acme.dns || acme.url != LETS_ENCRYPT {
             require(self.actor, Verb::Root, "the manager calls another CA than Let's Encrypt, or answers a DNS challenge")?;

@@ -15,8 +15,8 @@ const MAX_NAMED: usize = 10;
 /// Fails if a stored object has a kind or setting that the binary's version is known to reject.
 pub fn check_objects(binary: &Binary, state: &ClusterState) -> Result<()> {
     let mut found = match binary.facts.version.as_str() {
-        "0.1.0" => [added_in_0_2(state), added_in_0_3(state)].concat(),
-        "0.2.0" => added_in_0_3(state),
+        "0.1.0" => [added_in_0_2(state), added_in_0_3(state), providers_and_ipv6(state)].concat(),
+        "0.2.0" => [added_in_0_3(state), providers_and_ipv6(state)].concat(),
         _ => Vec::new(),
     };
     if found.is_empty() {
@@ -56,6 +56,22 @@ fn site_options(state: &ClusterState) -> Vec<String> {
         }
     }
     found
+}
+
+/// Names the floating IPs and ACME settings that release 0.2.0 cannot decode.
+fn providers_and_ipv6(state: &ClusterState) -> Vec<String> {
+    let records = state.records.without_manifests().filter_map(|record| {
+        let has_dns_provider =
+            record.spec.frontends().iter().filter_map(|front| front.acme).any(|acme| acme.dns_provider.is_some());
+        let setting = match record.spec.floating_ip() {
+            Some(vip) if vip.provider.is_some() => "floating IP with a provider",
+            Some(vip) if vip.address.is_ipv6() => "floating IPv6 address",
+            _ if has_dns_provider => "provider for ACME's DNS challenge",
+            _ => return None,
+        };
+        Some(format!("{} {} ({setting})", record.spec.kind().as_str(), record.name))
+    });
+    records.collect()
 }
 
 /// Names the objects that release 972971a0 cannot decode. It is the only release of this format that calls itself 0.1.0.

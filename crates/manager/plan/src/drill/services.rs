@@ -80,9 +80,14 @@ fn frontend(rehearsal: &Rehearsal<'_>, record: &Record) -> Option<Effect> {
     if !servers.contains(server) {
         return None;
     }
+    let is_only_manager = matches!(&rehearsal.before.managers()[..], [manager] if manager.name == *server);
     Some(match (servers.iter().find(|other| rehearsal.survives(other)), record.spec.floating_ip()) {
         (None, _) => {
             Effect::outage(kind, name, format!("it runs only on {server}")).fix("run it on two servers, with a floating IP")
+        }
+        (Some(_), Some(vip)) if vip.provider.is_some() && servers.first() == Some(server) && is_only_manager => {
+            let reason = format!("only the manager on {server} can move its floating IP {}", vip.address);
+            Effect::outage(kind, name, reason).fix("run three managers, or name another server first")
         }
         (Some(other), Some(vip)) => Effect::degraded(kind, name, format!("{other} holds its floating IP {}", vip.address)),
         (Some(other), None) => {

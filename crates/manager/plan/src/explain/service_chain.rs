@@ -38,6 +38,17 @@ pub struct ProbeResults {
     pub statuses: BTreeMap<Name, Status>,
     /// Whether each backend accepts a connection.
     pub probes: BTreeMap<SocketAddrV4, Outcome>,
+    /// What the provider of the service's floating IP has answered.
+    pub route: RouteStatus,
+}
+
+/// The results of the calls with which this manager has asked a provider to route a floating IP.
+#[derive(Clone, Debug, Default)]
+pub struct RouteStatus {
+    /// The server of the last call that succeeded, and the time of the first such call for that server.
+    pub holder: Option<(Name, Timestamp)>,
+    /// Why the last call failed, if it did.
+    pub error: Option<String>,
 }
 
 /// The inputs for listing the hops of a request to one managed service.
@@ -116,6 +127,15 @@ impl ChainBuilder<'_> {
         {
             let status = found.statuses.get(&runs.name).cloned().unwrap_or_default();
             let link = |detail| Link::new(Part::Server, server, detail);
+            if vip.provider.is_some() {
+                let holder = found.route.holder.as_ref().filter(|(holder, _)| holder == server);
+                let since = holder.filter(|_| self.state.liveness(server) != Liveness::Lost).map(|(_, since)| *since);
+                chain.holders.extend(since.map(|_| server.clone()));
+                chain.since = chain.since.or(since);
+                let fault = container_fault(runs).or_else(|| (!runs.serves).then(|| "its checks do not pass".to_owned()));
+                chain.links.push(link(if since.is_some() { "holds the address" } else { "stands by" }).with_fault(fault));
+                continue;
+            }
             chain.links.push(match status.vrrp {
                 Some(Vrrp::Master) => {
                     chain.holders.push(server.clone());
@@ -134,7 +154,8 @@ impl ChainBuilder<'_> {
             1 => None,
             _ => Some("several servers hold it: let VRRP (IP protocol 112) pass between them"),
         };
-        chain.links.insert(0, Link::new(Part::Address, vip.address, "floating").with_fault(fault.map(str::to_owned)));
+        let fault = provider_fault(vip, &found.route).or(fault.map(str::to_owned));
+        chain.links.insert(0, Link::new(Part::Address, vip.address, "floating").with_fault(fault));
         let mut unhealthy = self.runs.iter().map(ResourceContainer::diagnosed).filter(|one| !one.is_healthy()).peekable();
         let is_starting = unhealthy.peek().is_some() && unhealthy.all(|one| one.is_starting());
         chain.links.iter_mut().for_each(|link| link.starting = is_starting && link.fault.is_some());
@@ -282,6 +303,14 @@ impl ChainBuilder<'_> {
         let name = member.target.split_once(':')?.0.strip_suffix(&self.state.cluster.as_ref()?.domain)?.strip_suffix('.')?;
         (!crate::name_table(self.state).names.contains_key(name)).then(|| format!("there is no container or job {name}"))
     }
+}
+
+fn provider_fault(vip: &Vip, status: &RouteStatus) -> Option<String> {
+    let provider = vip.provider.as_ref()?;
+    if vip.paused {
+        return Some(format!("it is paused, so the provider {provider} is not called"));
+    }
+    status.error.as_ref().map(|error| format!("the provider {provider} fails: {error}"))
 }
 
 fn backend_fault(member: &Member, found: &ProbeResults) -> Option<String> {

@@ -112,3 +112,24 @@ fn the_floating_ip_follows_nginx_and_leaves_a_drained_server() {
     run(world, "drain s1");
     assert!(text(world).contains("priority 240"));
 }
+
+#[test]
+fn a_provider_routes_to_the_first_server_that_is_ready_and_not_drained() {
+    let world = &mut world(SERVERS);
+    let vip = |address: &str, provider: Option<&str>| json!({"servers": ["s2", "s3"], "address": address, "provider": provider, "checks": [80], "image": {"name": "k"}});
+    let own = world.state.servers["s1"].address.to_string();
+    assert!(put(world, "vip", "v", vip(&own, Some("cloud"))).unwrap_err().message.contains("the address of server s1"));
+    put(world, "vip", "v", vip("2001:db8::7", Some("cloud"))).unwrap();
+    assert!(put(world, "vip", "v", vip("2001:db8::7", None)).unwrap_err().message.contains("between keepalived and a provider"));
+    assert_eq!(containers(world), ["v-vip-s2", "v-vip-s3"]);
+    let holder = |state: &api::ClusterState| {
+        crate::address_route(state, state.records.managed(&name("v")).unwrap()).map(|route| route.server)
+    };
+    let mut state = world.state.clone();
+    for (lost, next) in [("s1", Some("s2")), ("s2", Some("s3")), ("s3", None)] {
+        state.liveness.insert(name(lost), api::cluster::server::Liveness::Lost);
+        assert_eq!(holder(&state), next.map(name));
+    }
+    run(world, "drain s2");
+    assert_eq!(holder(&world.state), Some(name("s3")));
+}

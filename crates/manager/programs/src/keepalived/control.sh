@@ -7,7 +7,19 @@ set -euo pipefail
 read -r address own < /etc/roost/addresses
 
 # The interface whose subnet has this address.
-interface() { ip -o -4 route show match "$1" scope link | awk '$1 != "default" { name = $3 } END { print name }'; }
+interface() {
+    case $1 in
+    *:*) ip -o -6 route show match "$1" | awk '$1 != "default" && $2 == "dev" && !name { name = $3 } END { print name }' ;;
+    *) ip -o -4 route show match "$1" scope link | awk '$1 != "default" { name = $3 } END { print name }' ;;
+    esac
+}
+
+remove_address() {
+    case $address in
+    *:*) ip -6 address flush to "$address/128" ;;
+    *) ip -4 address flush to "$address/32" ;;
+    esac
+}
 
 # Puts what only the server knows, and the password, in front of the configuration.
 configure() {
@@ -32,7 +44,7 @@ give_up() {
         sleep 0.05
         waits=$((waits + 1))
     done
-    ip -4 address flush to "$address/32"
+    remove_address
 }
 
 # The time since 1970. A date without GNU's %N gives whole seconds.
@@ -41,7 +53,7 @@ milliseconds() { date +%s%3N 2> /dev/null | grep -x '[0-9]\{13\}' || date +%s000
 case $1 in
 start)
     # A keepalived that was killed has left its address behind.
-    ip -4 address flush to "$address/32"
+    remove_address
     rm -f /dev/shm/*.pid /dev/shm/status
     configure
     keepalived --dont-fork --log-console --no-syslog --vrrp -f /dev/shm/keepalived.conf -p /dev/shm/main.pid -r /dev/shm/vrrp.pid &

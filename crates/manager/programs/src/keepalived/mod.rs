@@ -50,6 +50,7 @@ fn configuration(spec: &Vip, servers: &[IpAddr], rank: usize, program: Option<Ip
         block("track_script", checks.iter().map(|port| format!("port{port}")).chain(program.map(|_| "answers".to_owned())));
     let peers = block("unicast_peer", servers.iter().filter(|peer| **peer != own).map(IpAddr::to_string));
     let source = if peers.is_empty() { String::new() } else { format!("    unicast_src_ip {own}\n    check_unicast_src\n") };
+    let addresses = addresses(*address, *router);
     format!(
         "global_defs {{
     enable_script_security
@@ -72,12 +73,20 @@ fn configuration(spec: &Vip, servers: &[IpAddr], rank: usize, program: Option<Ip
         auth_type PASS
         auth_pass $PASSWORD
     }}
-{source}{peers}{tracked}    virtual_ipaddress {{
-        {address}/32 dev $HOLDS
-    }}
-}}
+{source}{peers}{tracked}{addresses}}}
 "
     )
+}
+
+/// Generates the blocks with the floating IP. VRRP 2 advertises only IPv4 addresses, and keepalived requires one. An IPv6 address
+/// therefore moves together with an advertised address from the loopback range, which changes nothing on the server.
+fn addresses(address: IpAddr, router: u8) -> String {
+    let one = |name: &str, line: String| block(name, std::iter::once(line));
+    if address.is_ipv4() {
+        return one("virtual_ipaddress", format!("{address}/32 dev $HOLDS"));
+    }
+    let advertised = one("virtual_ipaddress", format!("127.255.112.{router}/32 dev lo no_track"));
+    advertised + &one("virtual_ipaddress_excluded", format!("{address}/128 dev $HOLDS"))
 }
 
 /// Formats a configuration block with one line per entry. Returns an empty string if there are no entries, because keepalived

@@ -16,23 +16,32 @@ use base::supervise::Scope;
 use base64::Engine as _;
 use cluster::{CachedState, Cluster, clock, codec::decode, keyring};
 use schedule::{Checks, LONGEST_PAUSE};
-use service::{infrastructure::agents::Agents, state::view};
+use service::{
+    infrastructure::{agents::Agents, provider::ProviderPrograms},
+    state::view,
+};
 use sha2::{Digest as _, Sha256};
 use std::{collections::BTreeMap, time::Duration};
-use wire::certificates::acme::{Account, Failure, RenewalInfo};
+use wire::certificates::acme::{Account, Challenge, Failure, RenewalInfo};
 
 /// The delay after a failed write to the store. Without it, the next certificate would be ordered at once, and could not be
 /// stored either.
 const STORE_FAILURE_DELAY: Duration = Duration::from_secs(600);
 static ACTOR: Actor = Actor::system("certificates");
 
-pub fn start(scope: &Scope, cluster: &Cluster, agents: &Agents) {
-    let (cluster, agents) = (cluster.clone(), agents.clone());
+/// The handles through which challenges are answered.
+struct Responders {
+    agents: Agents,
+    programs: ProviderPrograms,
+}
+
+pub fn start(scope: &Scope, cluster: &Cluster, agents: &Agents, programs: &ProviderPrograms) {
+    let (cluster, responders) = (cluster.clone(), Responders { agents: agents.clone(), programs: programs.clone() });
     scope.component("certificates", async move {
         cluster.wait_for_reports().await;
         let mut checks = Checks::default();
         loop {
-            if let Err(error) = reconcile(&cluster, &agents, &cluster.state(), &mut checks).await {
+            if let Err(error) = reconcile(&cluster, &responders, &cluster.state(), &mut checks).await {
                 tracing::warn!(%error, "the outcome of an order is not stored");
                 tokio::time::sleep(STORE_FAILURE_DELAY).await;
             }
@@ -42,7 +51,7 @@ pub fn start(scope: &Scope, cluster: &Cluster, agents: &Agents) {
 
 /// Performs one step: orders the most overdue certificate, or else sends the most overdue request for renewal information to a
 /// CA. If nothing is due, waits until something may be.
-async fn reconcile(cluster: &Cluster, agents: &Agents, state: &ClusterState, checks: &mut Checks) -> Result<()> {
+async fn reconcile(cluster: &Cluster, responders: &Responders, state: &ClusterState, checks: &mut Checks) -> Result<()> {
     let (ordered, now) = (plan::acme_hosts(state), clock::now());
     retire_unused(cluster, state, &ordered).await?;
     checks.retain(|host| ordered.contains_key(host));
@@ -51,7 +60,7 @@ async fn reconcile(cluster: &Cluster, agents: &Agents, state: &ClusterState, che
     let order = orders.min_by_key(|(due, ..)| *due);
     if let Some((_, host, acme)) = order.filter(|(due, ..)| *due <= now) {
         checks.retain(|other| other != host);
-        return renew(cluster, agents, host, acme).await;
+        return renew(cluster, responders, host, acme).await;
     }
     let requests =
         all.iter().filter_map(|&(host, acme, issued)| Some((checks.due(host, acme, issued?, now)?, host, acme, issued?)));
@@ -104,12 +113,20 @@ async fn follow_renewal_info(
     Ok(())
 }
 
-async fn renew(cluster: &Cluster, agents: &Agents, host: &str, acme: &Acme) -> Result<()> {
+async fn renew(cluster: &Cluster, responders: &Responders, host: &str, acme: &Acme) -> Result<()> {
     let attempt = |new_account: bool| async move {
         let account = account(cluster, acme, new_account).await?;
         edit(cluster, host, |issued| issued.thumbprint = Some(account.thumbprint().to_owned())).await?;
-        wait_for_responders(cluster, agents, host).await?;
-        order(cluster, &account, host, acme).await
+        let zone = acme.dns_provider.as_deref().map(|provider| responders.programs.zone(provider));
+        let own_address = cluster.state().servers.get(cluster.server()).filter(|_| acme.dns).map(|own| own.address);
+        let challenge = match &zone {
+            Some(zone) => Challenge::Zone(zone),
+            None => {
+                wait_for_responders(cluster, &responders.agents, host).await?;
+                own_address.map_or(Challenge::Http, Challenge::Responder)
+            }
+        };
+        order(cluster, &account, (host, acme), challenge).await
     };
     let outcome = match attempt(false).await {
         Err(failure) if failure.error.kind == Kind::NotFound => attempt(true).await,
@@ -130,11 +147,15 @@ async fn renew(cluster: &Cluster, agents: &Agents, host: &str, acme: &Acme) -> R
     .await
 }
 
-async fn order(cluster: &Cluster, account: &Account, host: &str, acme: &Acme) -> Result<Tls, Failure> {
+async fn order(
+    cluster: &Cluster,
+    account: &Account,
+    (host, acme): (&str, &Acme),
+    challenge: Challenge<'_>,
+) -> Result<Tls, Failure> {
     let state = cluster.state();
-    let dns = state.servers.get(cluster.server()).filter(|_| acme.dns).map(|own| own.address);
     let replaced = state.issued.get(host).filter(|issued| issued.url == acme.url).and_then(|issued| issued.tls.as_ref());
-    let (certificate, key) = account.order(host, dns, replaced.map(|tls| &*tls.certificate)).await?;
+    let (certificate, key) = account.order(host, challenge, replaced.map(|tls| &*tls.certificate)).await?;
     wire::certificates::site::check_pair(&certificate, &key)?;
     if !wire::certificates::site::covers(&certificate, host) {
         return Err(Error::failed(format!("the CA sent a certificate that is not valid for {host}")).into());

@@ -172,7 +172,15 @@ mod tests {
 
     #[test]
     fn the_ca_is_asked_again_after_its_retry_after_within_limits() {
-        let acme = Acme { email: "a@b.example".into(), url: "https://ca".into(), ca: None, dns: false, attempt: 1, eab: None };
+        let acme = Acme {
+            email: "a@b.example".into(),
+            url: "https://ca".into(),
+            ca: None,
+            dns: false,
+            dns_provider: None,
+            attempt: 1,
+            eab: None,
+        };
         let window = RenewalWindow { start: day(70), end: day(72) };
         let info = |retry_after| Ok(Some(RenewalInfo { window, explanation: None, retry_after }));
         let (mut checks, now) = (Checks::default(), day(20));

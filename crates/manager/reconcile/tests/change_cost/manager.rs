@@ -12,7 +12,7 @@ use cluster::{Cluster, Config};
 use futures_util::StreamExt as _;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use service::{Assembly, Services, infrastructure::fleets::provider::NoProviders, monitoring::metrics::Meters};
+use service::{Assembly, Services, infrastructure::provider::NoProviders, monitoring::metrics::Meters};
 use std::{
     sync::{
         Arc,

@@ -1,7 +1,8 @@
-//! The machines of the cluster: its servers, managers and fleets, the connections to agents, and upgrades of Roost.
+//! The machines of the cluster: its servers, managers, fleets and providers, the connections to agents, and upgrades of Roost.
 
 pub mod agents;
 pub mod cluster_upgrade;
 pub mod fleets;
 pub mod managers;
+pub mod provider;
 pub mod servers;

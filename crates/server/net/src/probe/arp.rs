@@ -25,7 +25,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_millis(150);
 const REQUEST: [u8; 10] = [8, 6, 0, 1, 8, 0, 6, 4, 0, 1];
 
 /// Returns the addresses of the server's interfaces, except for the interfaces that Roost created.
-fn own_links() -> io::Result<Vec<InterfaceAddress>> {
+pub(super) fn own_links() -> io::Result<Vec<InterfaceAddress>> {
     let is_ours = |name: &str| name == BRIDGE || name.starts_with(SEGMENT_PREFIX) || name.starts_with("roost-");
     Ok(getifaddrs()?.filter(|one| one.flags.contains(InterfaceFlags::IFF_BROADCAST) && !is_ours(&one.interface_name)).collect())
 }

@@ -1,6 +1,7 @@
-//! Connectivity probes (ping, TCP, ARP and DNS), sent from the server or from a pod.
+//! Connectivity probes (ping, TCP, ARP, neighbour discovery and DNS), sent from the server or from a pod.
 
 mod arp;
+mod ndp;
 
 pub use arp::connected_subnets;
 
@@ -16,7 +17,7 @@ use model::{
 use nix::sys::socket::{AddressFamily, SockFlag, SockProtocol, SockType, getsockopt, socket, sockopt};
 use std::{
     io::{self, ErrorKind},
-    net::{Ipv4Addr, SocketAddrV4, TcpStream, UdpSocket},
+    net::{IpAddr, Ipv4Addr, SocketAddrV4, TcpStream, UdpSocket},
     os::fd::OwnedFd,
     time::Duration,
 };
@@ -59,7 +60,8 @@ fn run_probe(trial: &ProbeKind) -> Result<Outcome> {
     let done = match trial {
         ProbeKind::Ping { to, whole } => ping(*to, *whole),
         ProbeKind::Connect(to) => connect(*to),
-        ProbeKind::Neighbour(address) => arp::check_address(*address),
+        ProbeKind::Neighbour(IpAddr::V4(address)) => arp::check_address(*address),
+        ProbeKind::Neighbour(IpAddr::V6(address)) => arp::own_links().and_then(|links| ndp::check_address(&links, *address)),
         ProbeKind::Resolve { at, name } => resolve(*at, name),
     };
     match done {

@@ -1,10 +1,11 @@
-//! A simulated cloud, which is the provider of every fleet. Its machines run real agents, and it can misbehave.
+//! A simulated cloud, which is the provider of every fleet and floating IP. Its machines run real agents, and it can misbehave.
 //!
 //! It fails the run if it is asked for a machine that has no stored record, or to delete a server of the cluster.
 
 use super::{
     joining,
     programs::Programs,
+    routing::Routing,
     server::{self, Hardware, Server},
     store::DurableStore,
 };
@@ -18,10 +19,11 @@ use api::{
     },
     resource::fleet::{
         FleetState, Phase,
-        protocol::{CreateRequest, MachineKind, Offer, ProviderMachine, USER_DATA},
+        protocol::{AssignRequest, CreateRequest, FLOATING_IP, MachineKind, Offer, ProviderMachine, USER_DATA},
     },
 };
 use control::provider::{Answer, Caller, Failure, Providers};
+use serde_json::{Value, json};
 use std::{
     cell::{Cell, OnceCell, RefCell},
     collections::BTreeSet,
@@ -81,6 +83,7 @@ pub struct CloudMachine {
 /// The cloud's machines and faults.
 pub struct Cloud {
     pub faults: Cell<CloudFaults>,
+    pub routing: Routing,
     machines: RefCell<Vec<Rc<CloudMachine>>>,
     /// The most differently named machines that existed at once, without the late ones.
     peak: Cell<usize>,
@@ -99,9 +102,9 @@ fn happens(percent: u64) -> bool {
 impl Cloud {
     pub(super) fn start(store: &Rc<DurableStore>, programs: &Rc<Programs>) -> Rc<Self> {
         let process = Process::new("cloud", &Machine::new(server::address(NUMBERS.end() + 1)));
-        let (faults, machines, peak, requests) = Default::default();
+        let (faults, routing, machines, peak, requests) = Default::default();
         let (next_number, programs, store) = (Cell::new(*NUMBERS.start()), Rc::clone(programs), Rc::clone(store));
-        let cloud = Rc::new(Self { faults, machines, peak, requests, next_number, process, programs, store });
+        let cloud = Rc::new(Self { faults, routing, machines, peak, requests, next_number, process, programs, store });
         CLOUD.set(Rc::downgrade(&cloud));
         cloud
     }
@@ -305,5 +308,17 @@ impl Providers for CloudApi {
 
     fn install<'a>(&'a self, _: &'a Caller, _: &'a Name, _: &'a str) -> Answer<'a, ()> {
         Box::pin(std::future::ready(Err(Failure::new("the simulated machines have no SSH"))))
+    }
+
+    fn run<'a>(&'a self, program: &'a str, verb: &'a str, input: Value) -> Answer<'a, Value> {
+        let answer = match (verb, api::json::from_value::<AssignRequest>(input)) {
+            _ if program == MISSING => Err(Failure::new("no such program")),
+            ("describe", _) => Ok(json!({ "can": [FLOATING_IP] })),
+            ("assign", Ok(request)) => {
+                return ask(move |cloud| async move { cloud.routing.assign(request).await.map(|()| json!({})) });
+            }
+            _ => Err(Failure::new("not supported")),
+        };
+        Box::pin(std::future::ready(answer))
     }
 }

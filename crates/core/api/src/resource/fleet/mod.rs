@@ -148,8 +148,7 @@ fn is_word(text: &str) -> bool {
 impl Resource for Fleet {
     fn validate(&self) -> Vec<String> {
         let mut errors = Vec::new();
-        let is_path = self.provider.starts_with('/') && is_word(&self.provider);
-        if !is_path && self.provider.parse::<crate::Name>().is_err() {
+        if crate::spec::validate::provider_program(&self.provider).is_some() {
             errors.push(format!(
                 "{:?} is not a provider: use spare, sandbox, the NAME of a program roost-provider-NAME, or an absolute path",
                 self.provider

@@ -2,7 +2,7 @@
 
 use crate::{Bytes, Cpu, Name, Span};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, net::IpAddr};
 
 /// The version of the protocol, which `describe` receives.
 pub const VERSION: u32 = 1;
@@ -10,6 +10,10 @@ pub const VERSION: u32 = 1;
 pub const USER_DATA: &str = "user_data";
 /// The capability of attaching a new machine to a private network.
 pub const PRIVATE_NETWORK: &str = "private_network";
+/// The capability of routing a floating IP to a server, with the verb `assign`.
+pub const FLOATING_IP: &str = "floating_ip";
+/// The capability of writing the records of ACME's DNS challenges, with the verbs `add-txt` and `remove-txt`.
+pub const DNS_CHALLENGE: &str = "dns_challenge";
 /// The boot time of a kind that states none, in seconds.
 const DEFAULT_BOOT_S: u64 = 120;
 /// The longest boot time that is believed, in seconds.
@@ -101,4 +105,20 @@ pub struct ProviderMachine {
     /// The machine's addresses. An installation over SSH uses the first.
     #[serde(default)]
     pub addresses: Vec<String>,
+}
+
+/// The input of `assign`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AssignRequest {
+    /// The cluster's label, as in [`CreateRequest::cluster`].
+    pub cluster: String,
+    /// The epoch of the leader that asks. Each later leader of the cluster has a greater one, so a provider can refuse a request
+    /// that arrives late.
+    pub epoch: u64,
+    /// The floating IP.
+    pub address: IpAddr,
+    /// The server that is to receive the address's traffic.
+    pub server: Name,
+    /// The address at which other servers reach that server.
+    pub server_address: IpAddr,
 }

@@ -99,12 +99,13 @@ impl RecordView {
         if self.is_degraded() { "degraded" } else { self.diagnosed().state.as_str() }
     }
 
-    /// Returns the resource's containers, except those that run keepalived.
+    /// Returns the resource's containers, except those of its floating IP.
     pub fn instances(&self) -> impl Iterator<Item = &ResourceContainer> {
-        let is_keepalived = |runs: &ResourceContainer| {
-            runs.server.as_ref().is_some_and(|server| runs.name.as_str() == format!("{}-vrrp-{server}", self.record.name))
+        let part = self.record.spec.floating_ip().map_or("vrrp", Vip::container_part);
+        let holds_address = move |runs: &ResourceContainer| {
+            runs.server.as_ref().is_some_and(|server| runs.name.as_str() == format!("{}-{part}-{server}", self.record.name))
         };
-        self.runs.iter().filter(move |runs| !is_keepalived(runs))
+        self.runs.iter().filter(move |runs| !holds_address(runs))
     }
 }
 

@@ -341,6 +341,13 @@ pub fn count(count: i64) -> Result<u32> {
         .ok_or_else(|| Error::usage(format!("{count} is not a number of instances: use 0 to {}", JobSpec::COUNT_MAX)))
 }
 
+/// Returns an error message unless `provider` names a program on the managers, by the `NAME` of `roost-provider-NAME` or by its path.
+pub fn provider_program(provider: &str) -> Option<String> {
+    let is_path = provider.starts_with('/') && provider.len() <= 255 && !provider.chars().any(char::is_control);
+    (!is_path && provider.parse::<crate::Name>().is_err())
+        .then(|| format!("{provider:?} is not a provider: use the NAME of a program roost-provider-NAME, or an absolute path"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -17,6 +17,11 @@ use tokio::{
 const MAX_CONNECTIONS: usize = 32;
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// Returns the fully qualified name of a host name's challenge.
+pub fn record_name(host: &str) -> String {
+    format!("_acme-challenge.{}.", host.trim_start_matches("*."))
+}
+
 /// A DNS server on port 53 of one address. Queries queue in its sockets until [`Self::serve`] is called.
 pub struct Responder {
     name: String,
@@ -28,7 +33,7 @@ impl Responder {
     pub async fn bind(address: IpAddr, host: &str) -> Result<Self> {
         let taken = |error| Error::failed(format!("cannot answer the DNS challenge at {address}:53: {error}"));
         let (udp, tcp) = tokio::try_join!(UdpSocket::bind((address, 53)), TcpListener::bind((address, 53))).map_err(taken)?;
-        Ok(Self { name: format!("_acme-challenge.{}.", host.trim_start_matches("*.")), udp, tcp })
+        Ok(Self { name: record_name(host), udp, tcp })
     }
 
     /// Answers queries with the challenge's TXT value, `proof`, until the future is dropped.

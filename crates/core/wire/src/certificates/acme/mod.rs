@@ -7,6 +7,7 @@ mod transport;
 pub use renewal::{RenewalInfo, renewal_info};
 
 use crate::web_request;
+use futures_util::future::BoxFuture;
 use instant_acme::{
     AuthorizationStatus, ChallengeType, ExternalAccountKey, Identifier, NewAccount, NewOrder, Order, OrderStatus,
 };
@@ -32,6 +33,26 @@ impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         Self { error, retry_after: None }
     }
+}
+
+/// Writes the TXT records of DNS-01 challenges. A name is fully qualified, and its other values stay.
+pub trait DnsZone: Sync {
+    /// Adds a record, and returns once the zone's name servers have it.
+    fn add(&self, name: &str, value: &str) -> BoxFuture<'_, Result<()>>;
+
+    /// Removes a record, if it exists.
+    fn remove(&self, name: &str, value: &str) -> BoxFuture<'_, Result<()>>;
+}
+
+/// How an order proves the control of its host name.
+#[derive(Clone, Copy)]
+pub enum Challenge<'a> {
+    /// By HTTP-01, which web servers must already answer with the account's thumbprint.
+    Http,
+    /// By DNS-01, which is answered on port 53 of this address.
+    Responder(IpAddr),
+    /// By DNS-01, with a record in the host name's zone.
+    Zone(&'a dyn DnsZone),
 }
 
 /// An account at a CA.
@@ -66,20 +87,18 @@ impl Account {
         self.inner.key_thumbprint()
     }
 
-    /// Orders a certificate, and returns the chain and its new key in PEM. With `dns`, a DNS-01 challenge is answered on port 53
-    /// of that address. Without it, web servers must already answer HTTP-01 challenges with the thumbprint. `replaces` is the
-    /// chain that is being renewed.
+    /// Orders a certificate, and returns the chain and its new key in PEM. `replaces` is the chain that is being renewed.
     ///
     /// Fails with "not found" if the account no longer exists at the CA.
-    pub async fn order(&self, host: &str, dns: Option<IpAddr>, replaces: Option<&str>) -> Result<(String, String), Failure> {
+    pub async fn order(&self, host: &str, challenge: Challenge<'_>, replaces: Option<&str>) -> Result<(String, String), Failure> {
         let issued = async {
             let mut order = self.new_order(host, replaces).await?;
-            let responder = match dns {
-                Some(address) => Some(dns::Responder::bind(address, host).await?),
-                None => None,
+            let (responder, kind) = match challenge {
+                Challenge::Http => (None, ChallengeType::Http01),
+                Challenge::Responder(address) => (Some(dns::Responder::bind(address, host).await?), ChallengeType::Dns01),
+                Challenge::Zone(zone) => return self.finish_in_zone(&mut order, zone, &dns::record_name(host)).await,
             };
-            let proof =
-                start_challenge(&mut order, if dns.is_some() { ChallengeType::Dns01 } else { ChallengeType::Http01 }).await?;
+            let proof = pending_challenge(&mut order, kind, true).await?;
             let Some((responder, proof)) = responder.zip(proof) else { return self.finish(&mut order).await };
             tokio::select! {
                 issued = self.finish(&mut order) => issued,
@@ -106,6 +125,21 @@ impl Account {
             }
         }
         self.inner.new_order(&NewOrder::new(&names)).await.map_err(to_api_error)
+    }
+
+    /// Finishes an order with a record in a zone. The record is removed whatever the outcome.
+    async fn finish_in_zone(&self, order: &mut Order, zone: &dyn DnsZone, name: &str) -> Result<(String, String)> {
+        let Some(proof) = pending_challenge(order, ChallengeType::Dns01, false).await? else { return self.finish(order).await };
+        let issued = async {
+            zone.add(name, &proof).await?;
+            pending_challenge(order, ChallengeType::Dns01, true).await?;
+            self.finish(order).await
+        };
+        let issued = issued.await;
+        if let Err(error) = zone.remove(name, &proof).await {
+            tracing::warn!(name, %error, "the record of a DNS challenge stays in its zone");
+        }
+        issued
     }
 
     async fn finish(&self, order: &mut Order) -> Result<(String, String)> {
@@ -142,14 +176,16 @@ impl Account {
     }
 }
 
-/// Asks the CA to validate the challenge. Returns the TXT value for a DNS-01 challenge, or `None` if the name is already
-/// authorised.
-async fn start_challenge(order: &mut Order, kind: ChallengeType) -> Result<Option<String>> {
+/// Returns the TXT value for a DNS-01 challenge, or `None` if the name is already authorised. With `validate`, it asks the CA to
+/// validate the challenge.
+async fn pending_challenge(order: &mut Order, kind: ChallengeType, validate: bool) -> Result<Option<String>> {
     let mut all = order.authorizations();
     let first = all.next().await.transpose().map_err(to_api_error)?;
     let Some(mut pending) = first.filter(|one| one.status == AuthorizationStatus::Pending) else { return Ok(None) };
     let mut challenge = pending.challenge(kind).ok_or_else(|| Error::failed("the CA does not offer this kind of challenge"))?;
-    challenge.set_ready().await.map_err(to_api_error)?;
+    if validate {
+        challenge.set_ready().await.map_err(to_api_error)?;
+    }
     Ok(Some(challenge.key_authorization().dns_value()))
 }
 

@@ -61,6 +61,7 @@ pub struct SetArgs {
     /// The new value, or `none` to restore the default.
     pub value: String,
     pub ca: AcmeArgs,
+    pub vip_provider: Option<String>,
     pub change: DryRunArgs,
 }
 
@@ -163,7 +164,8 @@ pub async fn set(client: &Client, args: &SetArgs) -> Result<u8> {
         return placement::set_image::<Lb>(client, ResourceRef { kind: Kind::Lb, name }, &args.value, &args.change).await;
     }
     if args.setting == Setting::Vip {
-        return placement::set_vip::<Lb>(client, ResourceRef { kind: Kind::Lb, name }, &args.value, &args.change).await;
+        let wanted = (args.value.as_str(), args.vip_provider.as_deref());
+        return placement::set_vip::<Lb>(client, ResourceRef { kind: Kind::Lb, name }, wanted, &args.change).await;
     }
     let code = managed_service::edit(client, ResourceRef { kind: Kind::Lb, name }, |spec| args.apply(spec), &args.change).await?;
     let (_, spec): (_, Lb) = resource::get(client, Kind::Lb, name).await?;

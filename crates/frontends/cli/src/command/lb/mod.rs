@@ -31,7 +31,7 @@ use api::{
     },
 };
 use clap::{Args, Subcommand, ValueEnum};
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 use wire::client::Client;
 
 #[derive(Subcommand)]
@@ -112,7 +112,10 @@ pub struct AddArgs {
     pub publish: Vec<PortArg>,
     /// Put this floating IP in front of the load balancer's servers
     #[arg(long, value_name = "IP")]
-    pub vip: Option<Ipv4Addr>,
+    pub vip: Option<IpAddr>,
+    /// Let the program roost-provider-NAME on the managers route the floating IP, so that the servers need no shared link
+    #[arg(long, value_name = "NAME", requires = "vip")]
+    pub vip_provider: Option<String>,
     /// For haproxy: the HTTP path for backend health checks (default: check that they accept a connection)
     #[arg(long, value_name = "PATH")]
     pub check: Option<String>,
@@ -216,7 +219,7 @@ impl AddArgs {
             acme: self.https.acme()?,
             url,
             publish: self.publish.iter().map(|PortArg(port)| *port).collect(),
-            vip: self.vip.map(|address| vip::new_spec(self.servers.clone(), address, None)),
+            vip: self.vip.map(|address| vip::new_spec(self.servers.clone(), address, self.vip_provider.clone())),
             ..Lb::default()
         };
         self.options.apply(&mut spec)?;

@@ -29,15 +29,21 @@ pub struct SetCommand {
     options: OptionArgs,
     #[command(flatten)]
     ca: AcmeArgs,
+    /// For the setting vip: the program roost-provider-NAME on the managers that routes the address
+    #[arg(long, value_name = "NAME")]
+    vip_provider: Option<String>,
     #[command(flatten)]
     change: DryRunArgs,
 }
 
 /// Runs `roost lb set` in either form.
 pub async fn run(client: &Client, command: SetCommand) -> Result<u8> {
-    let SetCommand { lb, setting, value, options, ca, change } = command;
+    let SetCommand { lb, setting, value, options, ca, vip_provider, change } = command;
+    if vip_provider.is_some() && setting != Some(Setting::Vip) {
+        return Err(Error::usage("--vip-provider belongs to the setting vip"));
+    }
     match (setting.zip(value), options == OptionArgs::default()) {
-        (Some((setting, value)), true) => change::set(client, &SetArgs { lb, setting, value, ca, change }).await,
+        (Some((setting, value)), true) => change::set(client, &SetArgs { lb, setting, value, ca, vip_provider, change }).await,
         (Some(_), false) => Err(Error::usage("give either a setting with its value, or flags for HTTP options")),
         (None, true) => Err(Error::usage("nothing to change: name a setting and its value").hint("see: roost lb set --help")),
         (None, false) if ca != AcmeArgs::default() => Err(Error::usage("the flags for ACME belong to the setting acme")),

@@ -140,6 +140,8 @@ async fn site_prompt(cx: &Context) -> Result<Prompt> {
         Field::new("https", "HTTPS", modes).value(if is_change { "none" } else { "self-signed" }),
         Field::new("email", "For ACME: e-mail address", Input::Line).help("This accepts the terms of the CA."),
         Field::new("acme_url", "For ACME: directory URL", Input::Line).help("Default: Let's Encrypt."),
+        Field::new("acme_dns_provider", "For ACME: DNS provider", Input::Line)
+            .help("Optional. The program that writes a DNS challenge, for a wildcard or a private site."),
         Field::new("pem", "For your own certificate: the chain and its key, as PEM", Input::Lines),
     ];
     // The link that opens the form has the site's current backend.
@@ -179,14 +181,18 @@ fn add_site(cx: &Context) -> Result<Change> {
     Ok(Change { body: json!(site), next: Some(next), ..change })
 }
 
-/// Returns the ACME settings of the fields `email` and `acme_url`, and adds their flags to a command.
+/// Returns the ACME settings of the fields `email`, `acme_url` and `acme_dns_provider`, and adds their flags to a command.
 pub fn acme(cx: &Context, command: &mut Vec<String>) -> Result<Acme> {
     let (email, url) = (cx.required("email")?.trim(), given(cx, "acme_url").unwrap_or(LETS_ENCRYPT));
     add_words(command, &["--acme", email]);
     if url != LETS_ENCRYPT {
         add_words(command, &["--acme-url", url]);
     }
-    Ok(Acme { email: email.to_owned(), url: url.to_owned(), ca: None, dns: false, attempt: cx.now.0, eab: None })
+    let dns_provider = given(cx, "acme_dns_provider").map(str::to_owned);
+    if let Some(provider) = &dns_provider {
+        add_words(command, &["--acme-dns-provider", provider.as_str()]);
+    }
+    Ok(Acme { email: email.to_owned(), url: url.to_owned(), ca: None, dns: false, dns_provider, attempt: cx.now.0, eab: None })
 }
 
 fn set_certificate(cx: &Context, host: &str, site: &mut SiteChange, command: &mut Vec<String>) -> Result<()> {

@@ -122,10 +122,10 @@ pub(crate) fn is_routable(view: &ClusterView<'_>, placement: &Placement) -> bool
 }
 
 /// Returns the addresses at which containers reach a web server: its floating IP, or else the addresses of its servers that are
-/// not lost.
+/// not lost. An address that a provider routes is on all of those servers, so it would lead their containers to a proxy that is down.
 fn entry_addresses(state: &ClusterState, webserver: &Webserver) -> Vec<Ipv4Addr> {
-    if let Some(vip) = &webserver.vip {
-        return vec![vip.address];
+    if let Some(IpAddr::V4(address)) = webserver.vip.as_ref().filter(|vip| vip.provider.is_none()).map(|vip| vip.address) {
+        return vec![address];
     }
     let servers = webserver.all_servers();
     let live = servers.iter().filter(|server| servers.len() == 1 || state.liveness(server) != Liveness::Lost);

@@ -120,7 +120,15 @@ mod tests {
 
     #[test]
     fn a_repeated_request_repeats_only_an_order_that_failed() {
-        let acme = Acme { email: "a@b.example".into(), url: "https://ca".into(), ca: None, dns: false, attempt: 2, eab: None };
+        let acme = Acme {
+            email: "a@b.example".into(),
+            url: "https://ca".into(),
+            ca: None,
+            dns: false,
+            dns_provider: None,
+            attempt: 2,
+            eab: None,
+        };
         let good = Issued { url: acme.url.clone(), attempt: 1, due: Timestamp(9), ..Issued::default() };
         let failed = Issued { error: Some("no".into()), ..good.clone() };
         let due = |issued: Issued| order_due(&acme, Some(&issued));

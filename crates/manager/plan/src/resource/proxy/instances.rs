@@ -26,7 +26,7 @@ pub(crate) fn limits(record: &Record) -> Limits {
     }
 }
 
-fn container_name(name: &Name, servers: &[Name], server: &Name) -> Result<Name> {
+pub(super) fn container_name(name: &Name, servers: &[Name], server: &Name) -> Result<Name> {
     if servers == std::slice::from_ref(server) { Ok(name.clone()) } else { part_name(name, server) }
 }
 

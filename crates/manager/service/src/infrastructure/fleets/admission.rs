@@ -1,6 +1,7 @@
 //! Checks a new or changed fleet with its provider, and stores the provider's offer together with the fleet.
 
-use super::{Fleets, provider::within};
+use super::Fleets;
+use crate::infrastructure::provider::within;
 use api::{
     ClusterState, Error, Name, Result, Span,
     cluster::store_key,

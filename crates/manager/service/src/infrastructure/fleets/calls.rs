@@ -1,10 +1,7 @@
 //! Calls providers for what a fleet's stored state asks for. Each call is a task of its own, so a slow one delays nothing else.
 
-use super::{
-    Fleets, SYSTEM, changes, object,
-    provider::{Caller, Failure, within},
-    tracker::Call,
-};
+use super::{Fleets, SYSTEM, changes, object, tracker::Call};
+use crate::infrastructure::provider::{Caller, Failure, within};
 use api::{
     ClusterState, Name, Span,
     cluster::{event::EventReason, server::Liveness},

@@ -1,6 +1,7 @@
 //! Stages the changes to a fleet's stored state, each with its effect on the cluster's servers and join tokens.
 
-use super::{object, provider::Failure, tracker::RETRY_AFTER_MAX};
+use super::{object, tracker::RETRY_AFTER_MAX};
+use crate::infrastructure::provider::Failure;
 use api::{
     Error, Name, Result,
     cluster::{event::EventReason, server::ServerSpec, store_key},

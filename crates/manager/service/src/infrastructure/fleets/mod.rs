@@ -8,10 +8,13 @@ mod calls;
 mod changes;
 pub mod membership;
 pub mod metrics;
-pub mod provider;
 mod tracker;
 
-use crate::{access::tokens::Tokens, state::records};
+use crate::{
+    access::tokens::Tokens,
+    infrastructure::provider::{Caller, Providers, cluster_label},
+    state::records,
+};
 use admit::Actor;
 use api::{
     ClusterState, Error, Name, Result,
@@ -26,16 +29,11 @@ use api::{
 use base::supervise::Scope;
 use cluster::{Cluster, clock};
 use plan::fleets::{Action, Decision};
-use provider::{Caller, Providers};
 use std::sync::Arc;
 use tracker::{Call, Tracker};
 
 /// The actor of the work that the manager does on fleets by itself.
 static SYSTEM: Actor = Actor::system("fleets");
-/// The number of digits of the CA's fingerprint that tell clusters of the same name apart.
-const CLUSTER_ID_DIGITS: usize = 12;
-/// The longest part of the cluster's name in its label, because clouds limit a label's value to 63 characters.
-const CLUSTER_NAME_MAX: usize = 50;
 
 /// The fleets of the cluster. Cheap to clone.
 #[derive(Clone)]
@@ -53,9 +51,7 @@ impl Fleets {
     }
 
     fn caller(&self, name: &Name, spec: &Fleet) -> Caller {
-        let cluster = self.cluster.state().cluster.map(|cluster| cluster.name.to_string()).unwrap_or_default();
-        let fingerprint = self.tokens.authority_fingerprint();
-        let cluster = format!("{cluster:.CLUSTER_NAME_MAX$}-{fingerprint:.CLUSTER_ID_DIGITS$}");
+        let cluster = cluster_label(&self.cluster.state(), &self.tokens.authority_fingerprint());
         Caller { name: name.clone(), spec: spec.clone(), cluster }
     }
 

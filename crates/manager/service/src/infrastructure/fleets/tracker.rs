@@ -1,6 +1,6 @@
 //! What the manager keeps about fleets in memory only: timers, the latest list of machines, and the calls in progress.
 
-use super::provider::Failure;
+use crate::infrastructure::provider::Failure;
 use api::{Name, Span, Timestamp, resource::fleet::FleetState};
 use base::sync::IgnorePoison as _;
 use cluster::clock;

@@ -68,11 +68,11 @@ pub struct Databases {
 }
 
 impl Databases {
-    pub fn new(cluster: &Cluster, agents: &Agents, operations: &Operations) -> Self {
+    pub fn new(cluster: &Cluster, agents: &Agents, operations: &Operations, managed: &ManagedServices) -> Self {
         Self {
             cluster: cluster.clone(),
             agents: agents.clone(),
-            managed: ManagedServices::new(cluster, agents),
+            managed: managed.clone(),
             operations: operations.clone(),
             downloads: Handover::default(),
             uploads: Handover::default(),

@@ -32,7 +32,8 @@ impl ManagedServices {
         let known = same_servers.map(|before| wanted_ports(&before.spec)).unwrap_or_default();
         let new: Vec<_> = wanted_ports(&record.spec).into_iter().filter(|port| !known.contains(port)).collect();
         self.agents.refresh_ports(&new, None).await;
-        if let Some(vip) = record.spec.floating_ip() {
+        self.programs.check(&record.spec, before.map(|before| &before.spec)).await?;
+        if let Some(vip) = record.spec.floating_ip().filter(|vip| vip.provider.is_none()) {
             let known = before.and_then(|before| before.spec.floating_ip());
             let new = vip.servers.iter().filter(|server| known.is_none_or(|known| !known.servers.contains(server)));
             try_join_all(new.map(|server| self.check_floating_ip(vip, server, known.is_some()))).await?;

@@ -3,8 +3,12 @@
 pub mod certificates;
 mod checks;
 mod history;
+mod routed_addresses;
 
-use crate::{infrastructure::agents::Agents, state::view};
+use crate::{
+    infrastructure::{agents::Agents, provider::ProviderPrograms},
+    state::view,
+};
 use api::{
     ClusterState, Error, Name, Result, Target,
     cluster::server::Liveness,
@@ -22,7 +26,7 @@ use api::{
 use base::sync::IgnorePoison as _;
 use cluster::{Cluster, clock};
 use futures_util::future::join_all;
-use plan::{ChainBuilder, ProbeResults};
+use plan::{ChainBuilder, ProbeResults, RouteStatus};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddrV4,
@@ -52,11 +56,19 @@ pub struct ManagedServices {
     cluster: Cluster,
     agents: Agents,
     histories: Arc<Mutex<history::Histories>>,
+    programs: ProviderPrograms,
+    /// What the providers of floating IPs have answered, by the name of the resource.
+    routes: Arc<Mutex<BTreeMap<Name, RouteStatus>>>,
 }
 
 impl ManagedServices {
-    pub fn new(cluster: &Cluster, agents: &Agents) -> Self {
-        Self { cluster: cluster.clone(), agents: agents.clone(), histories: Arc::default() }
+    pub fn new(cluster: &Cluster, agents: &Agents, programs: ProviderPrograms) -> Self {
+        Self { cluster: cluster.clone(), agents: agents.clone(), histories: Arc::default(), programs, routes: Arc::default() }
+    }
+
+    /// Returns the handle on the programs of providers.
+    pub const fn programs(&self) -> &ProviderPrograms {
+        &self.programs
     }
 
     /// Lists the certificates of sites, load balancers and databases.
@@ -131,7 +143,12 @@ impl ManagedServices {
         let picture = ChainBuilder { state, record, runs: &runs, host, now: cluster::clock::now() };
         let statuses = join_all(runs.iter().filter(|runs| runs.serves).map(|runs| self.status(&runs.name)));
         let (statuses, probes) = tokio::join!(statuses, self.probe_backends(&picture, picture.probe_targets()));
-        picture.build(&ProbeResults { statuses: statuses.into_iter().flatten().collect(), probes: probes.unwrap_or_default() })
+        let route = self.routes.lock().ignore_poison().get(&record.name).cloned().unwrap_or_default();
+        picture.build(&ProbeResults {
+            statuses: statuses.into_iter().flatten().collect(),
+            probes: probes.unwrap_or_default(),
+            route,
+        })
     }
 
     pub(crate) async fn status(&self, container: &Name) -> Option<(Name, Status)> {

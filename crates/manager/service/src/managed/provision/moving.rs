@@ -206,7 +206,7 @@ impl ProxyMove {
         loop {
             let state = self.0.cluster.state();
             let record = data.record(&state)?;
-            let Some(vip) = record.spec.floating_ip() else { return Ok(()) };
+            let Some(vip) = record.spec.floating_ip().filter(|vip| !vip.paused) else { return Ok(()) };
             let can_hold = |name: &&Name| {
                 state.liveness(name) == Liveness::Alive && state.servers.get(*name).is_some_and(|own| !own.draining)
             };

@@ -6,7 +6,7 @@ use crate::images::{
 };
 use api::{
     ClusterState, Name, Result,
-    resource::{Secret, Spec, Vip, frontend::DEFAULT_IMAGE, lb::Engine},
+    resource::{Secret, Spec, frontend::DEFAULT_IMAGE, lb::Engine},
     spec::ImageRef,
     stack::generated::Generator,
 };
@@ -30,15 +30,6 @@ pub fn generate(generator: Generator) -> String {
 /// Wraps plain text as a secret that is not encrypted yet.
 pub fn secret(text: &str) -> Secret {
     Secret { value: Some(STANDARD.encode(text)), sealed: None }
-}
-
-const fn floating_ip(spec: &mut Spec) -> Option<&mut Vip> {
-    match spec {
-        Spec::Vip(vip) => Some(vip),
-        Spec::Lb(lb) => lb.vip.as_mut(),
-        Spec::Webserver(webserver) => webserver.vip.as_mut(),
-        _ => None,
-    }
 }
 
 fn fill(image: &mut ImageRef, stored: Option<&ImageRef>, default: impl FnOnce() -> Result<ImageRef>) -> Result<()> {
@@ -68,7 +59,7 @@ pub fn fill_images_of(state: &ClusterState, name: &Name, spec: &mut Spec) -> Res
 
 /// Replaces each image that a spec omits with that of the stored spec, or else with the default one.
 pub fn fill_images(spec: &mut Spec, stored: Option<&Spec>) -> Result<()> {
-    if let Some(vip) = floating_ip(spec) {
+    if let Some(vip) = spec.floating_ip_mut() {
         fill(&mut vip.image, stored.and_then(Spec::floating_ip).map(|vip| &vip.image), || of_app("keepalived"))?;
     }
     let known = match (stored, &*spec) {
@@ -88,7 +79,7 @@ pub fn fill_images(spec: &mut Spec, stored: Option<&Spec>) -> Result<()> {
 /// Generates the passwords that neither a spec nor the stored spec has. The others are inherited when the spec is stored.
 pub fn fill_passwords(spec: &mut Spec, stored: Option<&Spec>) {
     let has_vip = stored.and_then(Spec::floating_ip).is_some();
-    if let Some(vip) = floating_ip(spec).filter(|vip| !has_vip && vip.password == Secret::default()) {
+    if let Some(vip) = spec.floating_ip_mut().filter(|vip| !has_vip && vip.password == Secret::default()) {
         vip.password = secret(&generate(VRRP_PASSWORD));
     }
     let Spec::Db(db) = spec else { return };

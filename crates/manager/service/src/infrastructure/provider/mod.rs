@@ -1,13 +1,29 @@
-//! The interface to whatever creates and deletes a fleet's machines.
+//! The interface to providers, which create and delete a fleet's machines, route floating IPs and write DNS challenges.
+
+mod calls;
+
+pub use calls::{ChallengeZone, ProviderPrograms};
 
 use api::{
-    Name, Span,
+    ClusterState, Name, Span,
     resource::fleet::{
         Fleet,
         protocol::{CreateRequest, Offer, ProviderMachine},
     },
 };
 use futures_util::future::BoxFuture;
+use serde_json::Value;
+
+/// The number of digits of the CA's fingerprint that tell clusters of the same name apart.
+const CLUSTER_ID_DIGITS: usize = 12;
+/// The longest part of the cluster's name in its label, because clouds limit a label's value to 63 characters.
+const CLUSTER_NAME_MAX: usize = 50;
+
+/// Returns the text by which providers know the cluster, given the fingerprint of its first CA.
+pub(super) fn cluster_label(state: &ClusterState, fingerprint: &str) -> String {
+    let name = state.cluster.as_ref().map(|cluster| cluster.name.to_string()).unwrap_or_default();
+    format!("{name:.CLUSTER_NAME_MAX$}-{fingerprint:.CLUSTER_ID_DIGITS$}")
+}
 
 /// A provider's pending answer. The caller drops it at its deadline, which must end the work.
 pub type Answer<'a, T> = BoxFuture<'a, Result<T, Failure>>;
@@ -39,7 +55,7 @@ pub struct Caller {
     pub cluster: String,
 }
 
-/// Calls the provider that a fleet names.
+/// Calls the provider that a fleet, a floating IP or the ACME settings of a site name.
 pub trait Providers: Send + Sync {
     /// Returns the provider's kinds of machine and its capabilities. It changes nothing.
     fn describe<'a>(&'a self, fleet: &'a Caller) -> Answer<'a, Offer>;
@@ -55,6 +71,9 @@ pub trait Providers: Send + Sync {
 
     /// Installs Roost on a machine over SSH, and joins it under this name. The failure is temporary while SSH does not answer.
     fn install<'a>(&'a self, fleet: &'a Caller, name: &'a Name, address: &'a str) -> Answer<'a, ()>;
+
+    /// Runs one verb of a provider's program, and returns its output.
+    fn run<'a>(&'a self, program: &'a str, verb: &'a str, input: Value) -> Answer<'a, Value>;
 }
 
 /// A test fixture: every call fails.
@@ -82,6 +101,10 @@ impl Providers for NoProviders {
     }
 
     fn install<'a>(&'a self, _: &'a Caller, _: &'a Name, _: &'a str) -> Answer<'a, ()> {
+        unavailable()
+    }
+
+    fn run<'a>(&'a self, _: &'a str, _: &'a str, _: Value) -> Answer<'a, Value> {
         unavailable()
     }
 }
