@@ -1,9 +1,10 @@
 #!/usr/bin/env python3
-"""A provider of Roost for Hetzner Cloud. It needs the hcloud command and HCLOUD_TOKEN.
+"""A provider of Roost for Hetzner Cloud's servers and floating IPs. It needs the hcloud command and HCLOUD_TOKEN.
 
 It has been tested against a mock of the API, and has not met the real service. See README.md.
 """
 
+import ipaddress
 import json
 import os
 import re
@@ -13,6 +14,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 PROTOCOL = 1
+CAPABILITIES = ["user_data", "private_network", "floating_ip"]
 CLUSTER_LABEL = "roost-cluster"
 IMAGE = os.environ.get("ROOST_HETZNER_IMAGE", "debian-12")
 LOCATION = os.environ.get("ROOST_HETZNER_LOCATION", "fsn1")
@@ -118,13 +120,17 @@ def can_be_ordered(server_type):
     return any(location.get("available", True) and not is_withdrawn(location) for location in here)
 
 
-def describe(_request):
+def describe(request):
+    if "need" in request:
+        # This checks the token. Floating IPs do not depend on the server types.
+        fetch("floating-ip", "list")
+        return {"kinds": [], "can": CAPABILITIES}
     priced = [server_type for server_type in fetch("server-type", "list") if price_here(server_type)]
     with ThreadPoolExecutor(PARALLEL_CALLS) as pool:
         kinds = [kind(one, price_here(one)) for one in pool.map(with_locations, priced) if can_be_ordered(one)]
     if not kinds:
         raise Failure(f"no server type can be ordered in the location {LOCATION}: set ROOST_HETZNER_LOCATION to another")
-    return {"kinds": kinds, "can": ["user_data", "private_network"]}
+    return {"kinds": kinds, "can": CAPABILITIES}
 
 
 def create(request):
@@ -157,7 +163,56 @@ def delete(request):
     return {}
 
 
-VERBS = {"describe": describe, "create": create, "list": list_machines, "delete": delete}
+def covers(text, address):
+    """Whether an address or subnet from the API includes an address. Older versions of hcloud omit the /64 of IPv6."""
+    try:
+        network = ipaddress.ip_network(f"{text}/64" if ":" in text and "/" not in text else text, strict=False)
+    except ValueError:
+        return False
+    return ipaddress.ip_address(address) in network
+
+
+def find_server(name, address):
+    """Returns the server with this address. The name decides if none has it, or several do in different networks."""
+
+    def has_address(server):
+        public = [(server["public_net"].get(family) or {}).get("ip") or "" for family in ("ipv4", "ipv6")]
+        return any(covers(own, address) for own in public + [network["ip"] for network in server.get("private_net") or []])
+
+    everything = fetch("server", "list")
+    found = [server for server in everything if has_address(server)]
+    if len(found) != 1:
+        found = [server for server in found or everything if server["name"] == name]
+    if not found:
+        raise Failure(f"no server of the project has the address {address} or the name {name}")
+    return found[0]
+
+
+def assign(request):
+    server = find_server(request["server"], request["server_address"])
+    floating = next((one for one in fetch("floating-ip", "list") if covers(one["ip"], request["address"])), None)
+    if not floating:
+        raise Failure(f"the project has no floating IP {request['address']}")
+    # A label with the cluster's name holds the latest epoch, so that a leader which has been replaced moves nothing.
+    number, cluster, epoch = str(floating["id"]), request["cluster"], request["epoch"]
+    latest = int((floating.get("labels") or {}).get(cluster, -1))
+    if epoch < latest:
+        raise Failure(f"the request of epoch {epoch} is outdated, because a leader of epoch {latest} has routed the address")
+    if epoch > latest:
+        hcloud("floating-ip", "add-label", "--overwrite", number, f"{cluster}={epoch}")
+    if floating.get("server") == server["id"]:
+        return {}
+    try:
+        hcloud("floating-ip", "assign", number, str(server["id"]))
+    except Failure as failure:
+        if failure.code != "floating_ip_assigned":
+            raise
+        hcloud("floating-ip", "unassign", number)
+        hcloud("floating-ip", "assign", number, str(server["id"]))
+    return {}
+
+
+VERBS = {"describe": describe, "create": create, "list": list_machines, "delete": delete, "assign": assign}
 
 
 def main():

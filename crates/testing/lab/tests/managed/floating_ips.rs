@@ -11,7 +11,7 @@ const ADDRESS: &str = "10.200.0.100";
 fn holders(lab: &Lab, address: &str) -> Vec<&'static str> {
     ["s2", "s3"]
         .into_iter()
-        .filter(|server| lab.exec_on(server, &["ip", "-4", "address"]).run().stdout.contains(&format!("{address}/")))
+        .filter(|server| lab.exec_on(server, &["ip", "address"]).run().stdout.contains(&format!("{address}/")))
         .collect()
 }
 
@@ -46,6 +46,32 @@ fn a_floating_ip_has_one_holder_through_server_failures() {
     lab.command_on("s2", &["down", "-y"]).run().assert_code(0);
     eventually(TIMEOUT, "`roost down` releases the address", || holders(lab, ADDRESS) == ["s3"]);
     eventually(TIMEOUT, "the list shows the degraded state", || ok(lab, "listvips").stdout.contains("degraded"));
+}
+
+#[test]
+#[ignore = "long: fails over"]
+fn an_ipv6_address_moves_on_a_shared_link() {
+    const FLOATING: &str = "2001:db8:f::100";
+    let lab = &cluster(3, &["keepalived"]);
+    for number in 1..=3 {
+        let line = format!("ip address add 2001:db8:f::{number}/64 dev eth0 nodad");
+        lab.exec_on(&format!("s{number}"), &words(&line)).run().assert_code(0);
+    }
+    assert_rejected(
+        lab,
+        &[
+            ("vip add s2 s3 2001:db8:e::100", 2, "outside the subnets"),
+            ("vip add s2 s3 2001:db8:f::1", 4, "a machine has 2001:db8:f::1 already"),
+            ("vip add s2 s3 fe80::100", 2, "cannot be a floating IP"),
+        ],
+    );
+    let answers = || lab.exec_on("s1", &["ping", "-c", "1", "-W", "1", FLOATING]).run().code == 0;
+    ok(lab, &format!("vip add s2 s3 {FLOATING}"));
+    eventually(TIMEOUT, "s2 answers", || holders(lab, FLOATING) == ["s2"] && answers());
+    lab.sandbox(&["kill", "s2"]).run().assert_code(0);
+    eventually(TIMEOUT, "s3 answers", || holders(lab, FLOATING) == ["s3"] && answers());
+    ok(lab, "vip delete vip1");
+    eventually(TIMEOUT, "s3 drops the address", || holders(lab, FLOATING).is_empty());
 }
 
 fn check_failover(lab: &Lab) {

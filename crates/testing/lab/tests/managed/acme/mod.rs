@@ -2,6 +2,8 @@
 
 mod autopilot;
 mod binding;
+mod failed_orders;
+mod nsupdate;
 
 use crate::{TIMEOUT, balancers::external_address, certificate, cluster, curl, file, ok, start_backend, words};
 use lab::{Background, Lab, OUTSIDE, eventually};

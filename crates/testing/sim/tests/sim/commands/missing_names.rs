@@ -52,7 +52,7 @@ const MISSING: &str = "
     secret set nope FILE; secret show nope; secret history nope; secret rollback nope; secret rollback se 9
     secret delete nope
     share add sh nope /a; share mount nope s1; share unmount nope s1; share show nope; share delete nope
-    vip show nope; vip delete nope; vip add s1 nope 10.200.0.98
+    vip show nope; vip resume nope; vip delete nope; vip add s1 nope 10.200.0.98
     fleet set nope --max 1; fleet show nope; fleet delete nope
     channel set nope --logs; channel show nope; channel test nope; channel delete nope
     webhook set nope --event job; webhook show nope; webhook test nope; webhook delete nope

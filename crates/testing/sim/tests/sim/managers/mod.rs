@@ -6,6 +6,7 @@ mod certificates;
 mod copies;
 mod disks;
 pub mod fixtures;
+mod floating_ips;
 mod membership;
 mod overlapping_changes;
 mod quorum;

@@ -4,12 +4,12 @@
 use super::{TIMEOUT, status, wait_for};
 use api::{cluster::install::cloud_init::token_in, resource::fleet::Phase};
 use lab::{
-    Lab,
-    command_line::{fails, ok},
+    Background, Lab, OUTSIDE,
+    command_line::{fails, ok, words},
     eventually, eventually_some, unpack_debs,
 };
 use serde_json::{Value, json};
-use std::{fs, os::unix::fs::PermissionsExt as _};
+use std::{fs, os::unix::fs::PermissionsExt as _, time::Duration};
 
 const TOKEN: &str = "mock-token-0123456789";
 const PYTHON: &str = "/usr/bin/python3";
@@ -29,14 +29,64 @@ fn write_provider(lab: &Lab, endpoint: &str) -> String {
     path.display().to_string()
 }
 
+/// Starts the mock on `s1`, and returns it with its URL.
+fn start_mock(lab: &Lab) -> (Background, String) {
+    let mock = format!("{SOURCE}/crates/testing/lab/tests/stacks/scaling/fleets/hetzner_api.py");
+    let mock = lab.exec_on("s1", &[PYTHON, &mock]).env("HCLOUD_TOKEN", TOKEN).start();
+    let port: u16 = eventually_some(TIMEOUT, "the mock listens", || mock.stdout().strip_suffix('\n')?.parse().ok());
+    (mock, format!("http://127.0.0.1:{port}"))
+}
+
+#[test]
+#[ignore = "long: builds an image from packages, and fails over"]
+fn the_hetzner_provider_moves_floating_ips_when_their_server_loses_power() {
+    let lab = &Lab::up(3);
+    lab.import_app_image("keepalived");
+    let ((_mock, endpoint), header) = (start_mock(lab), format!("Authorization: Bearer {TOKEN}"));
+    let request = |method: &str, path: &str| -> Value {
+        let curl = ["curl", "-fsS", "--noproxy", "*", "-X", method, "-H", &header, &format!("{endpoint}/{path}")];
+        serde_json::from_str(&lab.exec_on("s1", &curl).run().assert_code(0).stdout).unwrap()
+    };
+    let floating = |id: u8| request("GET", &format!("floating_ips/{id}"))["floating_ip"].clone();
+    // The servers have other names at the provider.
+    let [second, third] = ["s2", "s3"].map(|server| request("POST", &format!("adopt/vm-{server}/{}", lab.address(server))));
+    let reach_through = |server: &str| {
+        lab.exec_on(OUTSIDE, &words(&format!("ip route replace 203.0.113.7 via {}", lab.address(server)))).run().assert_code(0);
+        lab.exec_on(OUTSIDE, &words("ping -c 1 -w 10 203.0.113.7")).run().assert_code(0);
+    };
+    let provider = write_provider(lab, &endpoint);
+    for address in ["203.0.113.7", "2001:db8:8::1"] {
+        lab.command(&["vip", "add", "s2", "s3", address, "--provider", &provider]).timeout(TIMEOUT).run().assert_code(0);
+    }
+    assert_eq!((&floating(7)["server"], &floating(8)["server"]), (&second, &second));
+    reach_through("s2");
+
+    // One of the two addresses moves only at its second attempt.
+    request("POST", "lock");
+    lab.sandbox(&["kill", "s2"]).run().assert_code(0);
+    let began = base::env::instant();
+    eventually(TIMEOUT, "one address has moved", || [7, 8].iter().any(|id| floating(*id)["server"] == third));
+    assert!(began.elapsed() <= Duration::from_secs(5), "the move took {:?}", began.elapsed());
+    eventually(TIMEOUT, "both have moved", || ok(lab, "vip list -q -f holder=s3").stdout.lines().count() == 2);
+    reach_through("s3");
+
+    let labels = floating(7)["labels"].clone();
+    let cluster = labels.as_object().unwrap().keys().next().unwrap();
+    let late =
+        json!({"cluster": cluster, "epoch": 0, "address": "203.0.113.7", "server": "s2", "server_address": lab.address("s2")});
+    let refused = lab.exec_on("s1", &[provider.as_str(), "assign"]).stdin(late.to_string()).run().assert_code(1);
+    assert!(refused.stderr.contains("is outdated") && floating(7)["server"] == third, "{refused}");
+    ok(lab, "vip delete vip1");
+    let addresses = || lab.exec_on("s3", &words("ip address show dev lo")).run().stdout;
+    eventually(TIMEOUT, "the server drops the address", || !addresses().contains("203.0.113.7"));
+    assert!(addresses().contains("2001:db8:8::1/128"));
+}
+
 #[test]
 fn the_hetzner_provider_creates_lists_and_deletes_servers_with_hcloud() {
     let lab = Lab::up(2);
     lab.command_on("s2", &["leave", "-y"]).run().assert_code(0);
-    let mock = format!("{SOURCE}/crates/testing/lab/tests/stacks/scaling/fleets/hetzner_api.py");
-    let mock = lab.exec_on("s1", &[PYTHON, &mock]).env("HCLOUD_TOKEN", TOKEN).start();
-    let port: u16 = eventually_some(TIMEOUT, "the mock listens", || mock.stdout().strip_suffix('\n')?.parse().ok());
-    let (endpoint, header) = (format!("http://127.0.0.1:{port}"), format!("Authorization: Bearer {TOKEN}"));
+    let ((_mock, endpoint), header) = (start_mock(&lab), format!("Authorization: Bearer {TOKEN}"));
     let servers = || -> Vec<Value> {
         let curl = ["curl", "-fsS", "--noproxy", "*", "-H", &header, &format!("{endpoint}/state")];
         serde_json::from_str(&lab.exec_on("s1", &curl).run().assert_code(0).stdout).unwrap()

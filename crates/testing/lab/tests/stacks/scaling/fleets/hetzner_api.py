@@ -1,7 +1,8 @@
 """A mock of the part of Hetzner Cloud's API that the example provider uses. It listens on loopback and prints its port.
 
 Its project has room for two servers, of which one belongs to somebody else. GET /state returns the servers with their requests.
-POST /sell-out/TYPE makes a type unavailable.
+POST /sell-out/TYPE makes a type unavailable. POST /adopt/NAME/ADDRESS adds a server with that private address, and POST /lock makes
+the next action on a floating IP fail. The routes of floating IPs follow the API's OpenAPI document.
 """
 
 import json
@@ -57,6 +58,47 @@ def add_server(request):
     return SERVERS[number]
 
 
+def floating_ip(number, ip):
+    return {
+        "id": number,
+        "name": f"floating-{number}",
+        "description": None,
+        "ip": ip,
+        "type": "ipv6" if ":" in ip else "ipv4",
+        "server": None,
+        "dns_ptr": [],
+        "home_location": {"id": 1, "name": "fsn1"},
+        "blocked": False,
+        "protection": {"delete": False},
+        "labels": {},
+        "created": TIME,
+    }
+
+
+FLOATING_IPS = {"7": floating_ip(7, "203.0.113.7"), "8": floating_ip(8, "2001:db8:8::/64")}
+LOCKS = []
+
+
+def answer_floating(method, floating, rest, body):
+    match method, rest:
+        case "GET", []:
+            return 200, {"floating_ip": floating}
+        case "PUT", []:
+            floating["labels"] = body.get("labels", floating["labels"])
+            return 200, {"floating_ip": floating}
+        case "POST", ["actions", _] if LOCKS:
+            return error(423, "locked", LOCKS.pop())
+        case "POST", ["actions", "assign"] if floating["server"]:
+            return error(422, "floating_ip_assigned", "The Floating IP is already assigned")
+        case "POST", ["actions", "assign"] if body["server"] in SERVERS:
+            floating["server"] = body["server"]
+            return 201, {"action": DONE}
+        case "POST", ["actions", "unassign"]:
+            floating["server"] = None
+            return 201, {"action": DONE}
+    return error(404, "not_found", "not found")
+
+
 def error(status, code, message):
     return status, {"error": {"code": code, "message": message}}
 
@@ -72,6 +114,19 @@ def answer(method, path, query, body):
         case "POST", ["sell-out", name]:
             next(one for one in TYPES if one["name"] == name)["locations"][0]["available"] = False
             return 200, {}
+        case "POST", ["adopt", name, address]:
+            server = add_server({"name": name, "server_type": "cx23", "labels": {}})
+            server["private_net"] = [{"network": 3, "ip": address}]
+            return 200, server["id"]
+        case "POST", ["lock"]:
+            LOCKS.append("there is already an action running")
+            return 200, {}
+        case "GET", ["floating_ips"]:
+            return 200, {"floating_ips": list(FLOATING_IPS.values())}
+        case _, ["floating_ips", number, *rest] if number in FLOATING_IPS:
+            return answer_floating(method, FLOATING_IPS[number], rest, body)
+        case "GET", ["servers"] if "label_selector" not in query:
+            return 200, {"servers": list(SERVERS.values())}
         case "GET", ["servers"]:
             key, _, value = query["label_selector"][0].partition("=")
             return 200, {"servers": [one for one in SERVERS.values() if one["labels"].get(key) == value]}
@@ -105,7 +160,7 @@ class Handler(BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(json.dumps(document).encode())
 
-    do_GET = do_POST = do_DELETE = respond
+    do_GET = do_POST = do_PUT = do_DELETE = respond
 
 
 add_server({"name": "foreign", "server_type": "cx22", "labels": {}})
