@@ -171,6 +171,8 @@ pub const DISCOVERY: &str = "/v1/discovery";
 pub const KEYRING: &str = "/v1/keyring";
 /// Rotates WireGuard keys. The body is a [`crate::network::mesh::RotateRequest`].
 pub const ROTATE: &str = "/v1/networks:rotate";
+/// Shows or sets whether published ports and the API are open over IPv6.
+pub const PUBLIC_IPV6: &str = "/v1/cluster/ipv6";
 /// Finds the broken hop between servers or containers.
 pub const CHECK: &str = "/v1/networks:check";
 /// The agent's path that runs connectivity probes.

@@ -192,6 +192,7 @@ pub fn run_internal(args: &[OsString]) -> Option<ExitCode> {
         "agent" => into_exit_code(processes::agent::run()),
         api::backup::session::WORKER => into_exit_code(backup::worker::run(rest.first()?.as_ref())),
         "wireguard" => net::wireguard::userspace::main(&rest),
+        net::relay::SUBCOMMAND => net::relay::main(&rest),
         "endpoint-serve" => into_exit_code(processes::discovery_endpoint::run(rest)),
         // The servers of a sandbox cannot see a binary in this machine's state directory.
         "sandbox" => return None,

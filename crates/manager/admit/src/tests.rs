@@ -36,6 +36,7 @@ fn cluster() -> ClusterState {
         created: NOW,
         key_age: None,
         open_projects: false,
+        public_ipv6: false,
         rebalancing: Default::default(),
         bgp: None,
     }));

@@ -6,6 +6,7 @@ mod console_ports;
 #[cfg(test)]
 mod format_compat_tests;
 mod http;
+mod ipv6_port;
 mod metered_store;
 mod replicated;
 
@@ -85,6 +86,13 @@ pub async fn run(options: Options, store: Arc<dyn Store>, scope: Scope) -> Resul
     let certificate = manager.certificate(move || own.cached())?;
     let router = manager.lead(cluster.clone(), certificate.clone()).await?;
     let (changes, cached) = (manager.options.has_console.then(|| cluster.subscribe()), Arc::new(move || cluster.cached()));
+    ipv6_port::Ipv6Port {
+        api: router.clone(),
+        certificate: certificate.clone(),
+        cached: cached.clone(),
+        changes: changes.clone(),
+    }
+    .serve(&manager.options, &manager.scope);
     ConsolePorts { api: router.clone(), certificate: certificate.clone(), cached, changes }
         .serve(&manager.options, &manager.scope);
     http::serve(router, http::Sockets { local: manager.bind_socket().await?, remote }, certificate, &manager.scope);

@@ -156,6 +156,7 @@ fn cluster(servers: usize) -> ClusterState {
         created: NOW,
         key_age: None,
         open_projects: false,
+        public_ipv6: false,
         rebalancing: Default::default(),
         bgp: None,
     }));

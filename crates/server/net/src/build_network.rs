@@ -102,19 +102,27 @@ impl KernelNetwork {
 
     fn connect(&self, slot: u32, namespace: &Namespace) -> Result<()> {
         let mtu = self.state().mtu.unwrap_or(DEFAULT_MTU);
-        self.netlink.batch(vec![veth_request(slot, namespace, mtu)])?;
-        let (outside, inside) = (index(&self.netlink, &link_name(slot))?, index(&namespace.netlink, BUILD_INTERFACE)?);
+        self.connect_namespace(&link_name(slot), namespace, [outside_address(slot), inside_address(slot)], mtu).map(drop)
+    }
+
+    /// Connects a namespace to the server with a veth pair, whose ends have the two addresses of a /30. The first is the
+    /// server's, and the namespace's gateway. Returns the index of the server's end.
+    pub(crate) fn connect_namespace(&self, name: &str, namespace: &Namespace, addresses: [Ipv4Addr; 2], mtu: u32) -> Result<u32> {
+        let [gateway, own] = addresses;
+        self.netlink.batch(vec![veth_request(name, namespace, own, mtu)])?;
+        let (outside, inside) = (index(&self.netlink, name)?, index(&namespace.netlink, BUILD_INTERFACE)?);
         self.netlink.batch(vec![
-            without_ipv6(&link_name(slot), outside),
-            set_up_request(&link_name(slot), outside),
-            address_request(Change::Add, outside, outside_address(slot), PREFIX_LENGTH),
+            without_ipv6(name, outside),
+            set_up_request(name, outside),
+            address_request(Change::Add, outside, gateway, PREFIX_LENGTH),
         ])?;
         namespace.netlink.batch(vec![
             without_ipv6(BUILD_INTERFACE, inside),
             set_up_request(BUILD_INTERFACE, inside),
-            address_request(Change::Add, inside, inside_address(slot), PREFIX_LENGTH),
-            default_route_request(inside, outside_address(slot)),
-        ])
+            address_request(Change::Add, inside, own, PREFIX_LENGTH),
+            default_route_request(inside, gateway),
+        ])?;
+        Ok(outside)
     }
 
     fn close_slot(&self, slot: u32) -> Result<()> {
@@ -173,22 +181,22 @@ fn index(netlink: &Netlink, name: &str) -> Result<u32> {
     Ok(netlink.link(name)?.ok_or_else(gone)?.index)
 }
 
-fn set_up_request(name: &str, index: u32) -> Request {
+/// Builds the request that sets a link up.
+pub fn set_up_request(name: &str, index: u32) -> Request {
     let mut message = LinkMessage::default();
     message.header.index = index;
     set_up_flag(&mut message);
     link_request(format!("switch on {name}"), message, 0)
 }
 
-/// Builds one request that creates a slot's veth pair, with one end in the namespace.
-fn veth_request(slot: u32, namespace: &Namespace, mtu: u32) -> Request {
+/// Builds one request that creates a veth pair, with one end in the namespace. `inside` is the address of that end.
+fn veth_request(name: &str, namespace: &Namespace, inside: Ipv4Addr, mtu: u32) -> Request {
     let mut peer = LinkMessage::default();
     peer.attributes.push(LinkAttribute::IfName(BUILD_INTERFACE.to_owned()));
-    peer.attributes.push(LinkAttribute::Address(address_mac(inside_address(slot)).to_vec()));
+    peer.attributes.push(LinkAttribute::Address(address_mac(inside).to_vec()));
     peer.attributes.push(LinkAttribute::Mtu(mtu));
     peer.attributes.push(LinkAttribute::NetNsFd(namespace.file.as_raw_fd()));
-    let name = link_name(slot);
-    let mut message = new_link(&name, InfoKind::Veth, Some(InfoData::Veth(InfoVeth::Peer(peer))));
+    let mut message = new_link(name, InfoKind::Veth, Some(InfoData::Veth(InfoVeth::Peer(peer))));
     message.attributes.push(LinkAttribute::Mtu(mtu));
     link_request(format!("add link {name}"), message, NLM_F_CREATE | NLM_F_EXCL)
 }

@@ -7,9 +7,9 @@
 //! routes replies back through it.
 //!
 //! *Invariant:* the crate changes only objects that belong to Roost: the tables `roost` and `roost-projects`; the links
-//! `roost0`, `roost-vx`, `roost-wg`, `rv…`, `rw…`, `rx…`, `rn…`, `rt…` and `rb…`; routes and policy rules with protocol number
-//! 82; and files in its own directory. It enables sysctls where needed (`net.ipv4.ip_forward`) and never disables them. For IPv6
-//! routes between servers, it adds two addresses with Roost's prefixes to the server's own interface.
+//! `roost0`, `roost-vx`, `roost-wg`, `roost-v6`, `rv…`, `rw…`, `rx…`, `rn…`, `rt…` and `rb…`; routes and policy rules with
+//! protocol number 82; and files in its own directory. It enables sysctls where needed (`net.ipv4.ip_forward`) and never disables
+//! them. For IPv6 routes between servers, it adds two addresses with Roost's prefixes to the server's own interface.
 //!
 //! *Namespaces:* [`KernelNetwork::new`] opens its sockets in the calling thread's network namespace, and they stay there. `nft`,
 //! `/proc/sys` and a pod's removal use the namespace of the calling thread, so always call from threads in that same namespace.
@@ -26,6 +26,7 @@ mod optional_feature;
 mod pods;
 mod ports;
 mod probe;
+pub mod relay;
 pub mod wireguard;
 
 pub use error::Error;
@@ -84,6 +85,8 @@ pub struct Options {
     pub wireguard: wireguard::Options,
     /// The directory for the files of BIRD, the BGP daemon, such as `/run/roost/bird`.
     pub bird_dir: PathBuf,
+    /// The program and leading arguments that run [`relay::main`]. Without them, the server has no public IPv6.
+    pub relay_program: Vec<std::ffi::OsString>,
 }
 
 impl Options {
@@ -94,6 +97,7 @@ impl Options {
         Self {
             netns_dir: run_dir.join("netns"),
             bird_dir: run_dir.join("bird"),
+            relay_program: Vec::new(),
             nft: "nft".into(),
             control_ports: vec![model::path::MANAGER_PORT, model::path::AGENT_PORT],
             recheck_interval: Duration::from_secs(1),
@@ -148,6 +152,7 @@ struct State {
     encrypted: OptionalFeature,
     bgp: OptionalFeature,
     ipv6: OptionalFeature,
+    relay: relay::Status,
 }
 
 /// The conflicts with other firewalls, with the nftables change counter and the traffic for which they were found.
@@ -170,6 +175,7 @@ impl KernelNetwork {
             encrypted: OptionalFeature::default(),
             bgp: OptionalFeature::default(),
             ipv6: OptionalFeature::default(),
+            relay: relay::Status::default(),
         };
         Ok(Self {
             netlink: Netlink::open()?,
@@ -192,7 +198,7 @@ impl KernelNetwork {
     /// Reconciles the server's links, routes and firewall rules with the desired state `dataplane`, and returns what was changed.
     pub fn apply(&self, dataplane: &Dataplane) -> Result<Applied> {
         let mut state = self.state();
-        let closes_console = dataplane.exposed_console && !publishes_console_port(dataplane);
+        let closes_console = dataplane.exposed_console && !ports::publishes_console_port(dataplane);
         for (flag, closes) in [(&self.closes_store_port, dataplane.replicated_store), (&self.closes_console_port, closes_console)]
         {
             if flag.swap(closes, Ordering::SeqCst) != closes {
@@ -207,7 +213,7 @@ impl KernelNetwork {
             self.reload_lan_filters();
         }
         let _sockets = self.redirects().apply(dataplane, &self.options.netns_dir);
-        Ok(Applied { links, rules })
+        Ok(Applied { links: links + self.apply_relay(&mut state, dataplane), rules })
     }
 
     /// Whether the kernel has everything that the firewall between projects needs.
@@ -236,6 +242,7 @@ impl KernelNetwork {
     fn apply_links(&self, state: &mut State, dataplane: &Dataplane) -> Result<usize> {
         let now = base::env::instant();
         let mut wanted = Dataplane { routes: Vec::new(), projects: None, redirects: BTreeMap::new(), ..dataplane.clone() };
+        wanted.public_ipv6 = None;
         // Skip networks on a physical LAN, whose only interfaces on the server are those of their pods.
         wanted.segments.retain(|segment| segment.lan().is_none());
         state.disturbed |= self.events.take_changed() || self.has_lost_links();
@@ -310,9 +317,8 @@ impl KernelNetwork {
     pub fn problems(&self) -> Vec<Problem> {
         let mut state = self.state();
         let found = self.firewall_conflicts(&mut state);
-        let companions =
-            [&state.encrypted, &state.bgp, &state.ipv6].into_iter().filter_map(|companion| companion.problem.clone());
-        let missing = state.table.problem().into_iter().chain(self.redirects().problem()).chain(companions);
+        let companions = [&state.encrypted, &state.bgp, &state.ipv6, &state.relay.feature].map(|one| one.problem.clone());
+        let missing = state.table.problem().into_iter().chain(self.redirects().problem()).chain(companions.into_iter().flatten());
         missing.map(|text| Problem::new(ProblemCode::NetworkDegraded).with_detail(text)).chain(found).collect()
     }
 
@@ -423,22 +429,13 @@ impl driver::Network for KernelNetwork {
     fn clear(&self) -> driver::Result<()> {
         let mut state = self.state();
         (state.links, state.mtu, state.segments) = (None, None, None);
-        (state.encrypted, state.bgp) = (OptionalFeature::default(), OptionalFeature::default());
+        (state.encrypted, state.bgp, state.relay) = Default::default();
         self.pod_links().clear();
         *self.redirects() = Redirects::default();
         let (pods, links, rules) = (self.pods().clear(), links::clear(&self.netlink), state.table.clear());
         drop(state);
-        let companions = self.close_encrypted().and(self.stop_bgp()).and(ipv6::clear(&self.netlink)).map(drop);
+        let companions =
+            self.close_encrypted().and(self.stop_bgp()).and(self.stop_relay()).and(ipv6::clear(&self.netlink)).map(drop);
         Ok(pods.and(self.clear_build_networks()).and(links).and(companions).and(rules)?)
     }
-}
-
-/// Whether a workload receives the connections to the web console's port at the server's own addresses.
-fn publishes_console_port(dataplane: &Dataplane) -> bool {
-    let port = model::path::CONSOLE_PORT;
-    dataplane.routes.iter().any(|route| {
-        (route.protocol, route.vip, route.address) == (model::spec::Protocol::Tcp, None, None)
-            && port.checked_sub(route.port).is_some_and(|offset| offset < route.count)
-            && !route.except.contains(&port)
-    })
 }

@@ -1,5 +1,5 @@
-//! Tracks the optional parts of the network (WireGuard, BIRD and IPv6). They are reconciled on every check, because nothing else
-//! would notice that a helper daemon has exited.
+//! Tracks the optional parts of the network (WireGuard, BIRD, IPv6 and its relay). They are reconciled on every check, because
+//! nothing else would notice that a helper daemon has exited.
 
 use crate::error::Result;
 

@@ -56,6 +56,7 @@ fn initial_specs(first: &Server, identity: &Identity) -> Result<(ClusterSpec, Se
         created: now,
         key_age: None,
         open_projects: false,
+        public_ipv6: false,
         rebalancing: Default::default(),
         bgp: None,
     };

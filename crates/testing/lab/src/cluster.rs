@@ -266,6 +266,25 @@ impl Lab {
         self.exec_on(OUTSIDE, &["curl", "--silent", "--show-error", "--fail", "--max-time", "5", url]).run()
     }
 
+    /// Gives server `sN` the address `2001:db8::N` and the external client `2001:db8::fe`. Returns once every server's IPv6 relay
+    /// has started. The addresses last until a server is powered off.
+    #[track_caller]
+    pub fn add_ipv6_addresses(&self) {
+        let add = |place: &str, link: &str, host: &str| {
+            let script = format!(
+                "echo 0 > /proc/sys/net/ipv6/conf/{link}/disable_ipv6; ip address add 2001:db8::{host}/64 dev {link} nodad"
+            );
+            self.exec_on(place, &["sh", "-ec", &script]).run().assert_code(0);
+        };
+        add(crate::OUTSIDE, "ul0", "fe");
+        for server in self.servers() {
+            add(&server, "eth0", &server[1..]);
+        }
+        for server in self.servers() {
+            eventually_some(SANDBOX_TIMEOUT, "the IPv6 relay", || self.roost_process(&server, "ipv6-relay"));
+        }
+    }
+
     /// Returns the network namespace of a server or of [`OUTSIDE`], for use by the test's own threads.
     #[track_caller]
     pub fn netns(&self, server: &str) -> Netns {

@@ -232,6 +232,9 @@ pub struct NetworkAssignment {
     /// Whether the managers serve the web console at their addresses. Its port is then closed to containers.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub exposed_console: bool,
+    /// Whether published ports are open at the server's IPv6 addresses.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub public_ipv6: bool,
 }
 
 /// Another server in the cluster network.
@@ -336,7 +339,7 @@ pub struct Route {
     pub except: Vec<u16>,
     /// TCP or UDP.
     pub protocol: Protocol,
-    /// The server address that the port is published on. Default: all addresses.
+    /// The server address that the port is published on, or 0.0.0.0 for all IPv4 addresses. Default: all addresses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<Ipv4Addr>,
     /// The virtual address that the port listens on, instead of the server's own addresses.
@@ -355,5 +358,20 @@ impl Route {
     /// Returns the range of ports that the route listens on.
     pub const fn ports(&self) -> crate::spec::PortRange {
         crate::spec::PortRange::new(self.port, self.count, self.protocol)
+    }
+
+    /// Returns the route's ports, without those that the server itself uses.
+    pub fn open_ports(&self) -> impl Iterator<Item = (u16, Protocol)> {
+        self.ports().numbers().filter(move |port| !self.except.contains(port)).map(move |port| (port, self.protocol))
+    }
+
+    /// Returns the server's address, if the route listens on a single one.
+    pub fn single_address(&self) -> Option<Ipv4Addr> {
+        self.address.filter(|address| !address.is_unspecified())
+    }
+
+    /// Whether the route listens on all addresses of the server, which include the IPv6 ones while public IPv6 is on.
+    pub const fn is_on_all_addresses(&self) -> bool {
+        self.vip.is_none() && self.address.is_none()
     }
 }

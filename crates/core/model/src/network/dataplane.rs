@@ -63,12 +63,29 @@ pub struct Dataplane {
     /// Whether the managers serve the web console at their addresses. Its port is then closed to containers.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub exposed_console: bool,
+    /// Present while published ports are open at the server's IPv6 addresses.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub public_ipv6: Option<DirectPods>,
     /// The former addresses of services, from which their peers are redirected.
     #[serde(default, skip_serializing_if = "StackRedirects::is_empty")]
     pub redirects: StackRedirects,
 }
 
+/// The longest range of ports that is open over IPv6, where each port takes a socket.
+const IPV6_RANGE_MAX: u16 = 1_024;
+
+/// The local pods, by address, that may get an IPv6 client's connection with the client's own address. Such a connection is
+/// opened inside the pod's namespace and passes no firewall, so a pod that restricts its clients is never listed.
+pub type DirectPods = std::collections::BTreeMap<Ipv4Addr, InstanceId>;
+
 impl Dataplane {
+    /// Returns the routes that are open at the server's IPv6 addresses. A port without backends is left out, so that it refuses
+    /// connections.
+    pub fn ipv6_routes(&self) -> impl Iterator<Item = &Route> {
+        let all = if self.public_ipv6.is_some() { self.routes.as_slice() } else { &[] };
+        all.iter().filter(|route| route.is_on_all_addresses() && route.count <= IPV6_RANGE_MAX && !route.targets.is_empty())
+    }
+
     /// Returns the IPv4 range and IPv6 subnet of each network on this server that has IPv6.
     pub fn prefixes(&self) -> impl Iterator<Item = (ipnet::Ipv4Net, Prefix)> {
         let further = self.segments.iter().filter_map(|segment| Some((segment.range, segment.ipv6?)));

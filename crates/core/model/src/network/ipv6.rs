@@ -19,6 +19,24 @@ pub const TRANSIT: Prefix = Prefix(Ipv6Net::new_assert(Ipv6Addr::new(0xfd52, 0x6
 /// Link-local addresses that Roost assigns. An interface needs one to solicit neighbours for packets that it forwards.
 pub const LINK_LOCAL: Prefix = Prefix(Ipv6Net::new_assert(Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0x5253, 0, 0), MAX_PREFIX_LEN));
 
+/// The cluster's setting for clients that connect over IPv6.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PublicIpv6 {
+    /// Whether published ports, sites, load balancers and the API are open at the servers' IPv6 addresses.
+    pub enabled: bool,
+}
+
+impl fmt::Display for PublicIpv6 {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(if self.enabled {
+            "public IPv6 is on: published ports and the API are open at the servers' IPv6 addresses"
+        } else {
+            "public IPv6 is off: published ports and the API are open only over IPv4"
+        })
+    }
+}
+
 /// The IPv6 subnet of a network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]

@@ -145,8 +145,8 @@ impl FromStr for PublishedPort {
     type Err = Error;
     fn from_str(text: &str) -> crate::Result<Self> {
         let Mapping { address, host, container, protocol } = Dialect::Roost.mapping(text).map_err(|error| error.in_text(text))?;
-        let ipv4 = |address: &str| address.parse::<Ipv4Addr>().map_err(|_| PortError::Address(address).in_text(text));
-        let address = address.filter(|address| !["0.0.0.0", "::"].contains(address)).map(ipv4).transpose()?;
+        let single = |_| Error::usage(format!("{text:?} names a single IPv6 address: use [::] or no address for all of them"));
+        let address = address.filter(|address| *address != "::").map(str::parse::<Ipv4Addr>).transpose().map_err(single)?;
         let ports = PortRange { first: *container.start(), last: *container.end(), protocol: protocol_named(protocol) };
         Ok(Self { host: host.map_or(0, |host| *host.start()), address, ..ports.into() })
     }
@@ -155,6 +155,14 @@ impl FromStr for PublishedPort {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_an_ipv4_address_keeps_a_port_from_ipv6() {
+        let address = |text: &str| text.parse::<PublishedPort>().unwrap().address;
+        assert_eq!(["80:80", "[::]:80:80", "0.0.0.0:80:80"].map(address), [None, None, Some(Ipv4Addr::UNSPECIFIED)]);
+        let both = ["0.0.0.0:80:80", "[::]:80:80"].map(|text| text.parse::<PublishedPort>().unwrap());
+        assert_eq!(crate::spec::normalize_ports(both.to_vec()), both[1..]);
+    }
 
     #[test]
     fn the_dialects_accept_what_their_formats_allow() {

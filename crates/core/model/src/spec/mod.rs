@@ -108,15 +108,21 @@ pub struct PublishedPort {
     /// TCP or UDP.
     #[serde(default)]
     pub protocol: Protocol,
-    /// Forwards only traffic to this address of the server, such as 127.0.0.1 for local clients. Default: all of its addresses.
+    /// Forwards only traffic to this address of the server, such as 127.0.0.1 for local clients, or 0.0.0.0 for all IPv4
+    /// addresses. Default: all of its addresses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<Ipv4Addr>,
 }
 
 impl PublishedPort {
-    /// Returns the address that the port is published on. As in Docker, 0.0.0.0 means all addresses.
+    /// Returns the address that the port is published on. As in Docker, 0.0.0.0 means all IPv4 addresses.
     pub fn listen_address(&self) -> Ipv4Addr {
         self.address.unwrap_or(Ipv4Addr::UNSPECIFIED)
+    }
+
+    /// Returns the address, if the port is published on a single one.
+    pub fn single_address(&self) -> Option<Ipv4Addr> {
+        self.address.filter(|address| !address.is_unspecified())
     }
 }
 
@@ -399,6 +405,10 @@ pub struct ClusterSpec {
     /// Whether the containers of all projects can connect to each other, as pods can in Kubernetes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub open_projects: bool,
+    /// Whether published ports and the API are open at the servers' IPv6 addresses. It is off in a cluster that an earlier
+    /// release has created, so that an upgrade exposes nothing.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub public_ipv6: bool,
     /// The creation time.
     pub created: Timestamp,
 }

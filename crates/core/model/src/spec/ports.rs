@@ -1,7 +1,7 @@
 //! Ranges of ports, and the operations on published ports that must treat a range as a whole.
 
 use super::{Protocol, PublishedPort, limits};
-use std::{fmt, ops::RangeInclusive};
+use std::{collections::BTreeSet, fmt, net::Ipv4Addr, ops::RangeInclusive};
 
 /// The first port that Linux gives to sockets which ask for any port (`ip_local_port_range`).
 pub const FIRST_EPHEMERAL_PORT: u16 = 32_768;
@@ -120,8 +120,13 @@ impl PublishedPort {
 /// Converts a container's published ports to their stored form: one entry per port if that stays within
 /// [`limits::PORTS_PER_POD`], and otherwise ranges.
 ///
-/// Single ports are preferred, because clients that do not know the `count` field read them correctly.
-pub fn normalize_ports(ports: Vec<PublishedPort>) -> Vec<PublishedPort> {
+/// Single ports are preferred, because clients that do not know the `count` field read them correctly. Docker's pair of
+/// `0.0.0.0` and `[::]` for one port becomes one entry.
+pub fn normalize_ports(mut ports: Vec<PublishedPort>) -> Vec<PublishedPort> {
+    let on_all: BTreeSet<PublishedPort> = ports.iter().filter(|port| port.address.is_none()).copied().collect();
+    ports.retain(|port| {
+        port.address != Some(Ipv4Addr::UNSPECIFIED) || !on_all.contains(&PublishedPort { address: None, ..*port })
+    });
     if ports.iter().map(|port| usize::from(port.count)).sum::<usize>() <= limits::PORTS_PER_POD {
         return ports.into_iter().flat_map(PublishedPort::singles).collect();
     }

@@ -3,6 +3,7 @@
 pub mod simulation;
 mod tcp;
 
+use nix::sys::socket::{setsockopt, sockopt};
 use simulation::{Acceptor, Address, Datagrams};
 use std::{
     fmt,
@@ -121,7 +122,13 @@ impl Listener {
         if let Some(acceptor) = simulation::with(|network| network.listen(Address::Tcp(address))) {
             return Ok(Self { acceptor: acceptor?, address });
         }
-        Self::listen(if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? }, address)
+        if address.is_ipv4() {
+            return Self::listen(TcpSocket::new_v4()?, address);
+        }
+        // A socket at `::` would otherwise also claim the port for IPv4, which has its own listener.
+        let socket = TcpSocket::new_v6()?;
+        setsockopt(&socket, sockopt::Ipv6V6Only, &true)?;
+        Self::listen(socket, address)
     }
 
     /// Listens at an address. It uses `socket` if there is one, which must be non-blocking and may belong to another network

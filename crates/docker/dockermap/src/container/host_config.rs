@@ -196,7 +196,7 @@ impl HostConfig {
                     text => text.parse().map_err(|_| invalid())?,
                 };
                 let address = match field("HostIp").ok_or_else(invalid)? {
-                    "" | "0.0.0.0" | "::" => None,
+                    "" | "::" => None,
                     text => Some(text.parse().map_err(|_| invalid())?),
                 };
                 all.push(PublishedPort { host, address, ..port });

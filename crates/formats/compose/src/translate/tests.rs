@@ -113,7 +113,7 @@ services:
     cap_add: [CAP_NET_ADMIN, SYS_TIME]
     labels: {x: 'y'}
     depends_on: {db: {condition: service_started}}
-    ports: [{target: 80, published: '80'}, {target: 81, published: '81', host_ip: 0.0.0.0}]
+    ports: [{target: 80, published: '80'}, {target: 81, published: '81', host_ip: '::'}]
     environment: {B: 2, A: 1}
     image: w";
     let files: &[(&str, &[u8])] = &[("a.conf", b"a")];

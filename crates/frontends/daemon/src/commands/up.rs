@@ -157,6 +157,7 @@ fn initial_specs(request: &Up, name: &Name, address: IpAddr) -> Result<(ClusterS
         created: now,
         key_age: None,
         open_projects: false,
+        public_ipv6: true,
         rebalancing: Default::default(),
         bgp: None,
     };

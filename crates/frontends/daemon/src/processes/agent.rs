@@ -142,7 +142,9 @@ fn kernel_network() -> Result<Arc<net::KernelNetwork>> {
         program: self_command("wireguard"),
         kernel: true,
     };
-    let network = net::KernelNetwork::new(net::Options::new(Path::new(path::RUN_DIR), wireguard));
+    let relay_program = self_command(net::relay::SUBCOMMAND);
+    let network =
+        net::KernelNetwork::new(net::Options { relay_program, ..net::Options::new(Path::new(path::RUN_DIR), wireguard) });
     network.map(Arc::new).map_err(|error| unusable("the network")(error.into()))
 }
 

@@ -84,7 +84,8 @@ pub fn prepare_near(state: &ClusterState, spec: &ContainerSpec, here: Option<&Na
     let near = || prepare(state, ContainerSpec { server: Some(here.clone()), ..spec.clone() }, now);
     let ports = &spec.template.publish;
     let mounts = spec.template.containers.iter().flat_map(|container| &container.mounts);
-    let is_bound = ports.iter().any(|port| port.address.is_some()) || mounts.into_iter().any(|mount| mount.is_host_path());
+    let is_bound =
+        ports.iter().any(|port| port.single_address().is_some()) || mounts.into_iter().any(|mount| mount.is_host_path());
     match (is_bound, ports.is_empty()) {
         (true, _) => near(),
         (false, false) => {

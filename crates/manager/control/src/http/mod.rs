@@ -58,11 +58,15 @@ pub struct Sockets {
 
 /// Serves a router on the Unix socket and the mTLS port until the scope ends.
 pub fn serve(router: Router, Sockets { local, remote }: Sockets, certificate: Certificate, scope: &Scope) {
-    let confined = Router::new().fallback_service(router.clone()).layer(middleware::from_fn(auth::confine_pods));
-    let served = wire::server::serve_tls_with(confined, remote, certificate, scope.clone());
+    let served = wire::server::serve_tls_with(for_network(router.clone()), remote, certificate, scope.clone());
     scope.component("API over mTLS", async move { served.await.map_err(|error| error.to_string()) });
     let served = wire::server::serve_unix_on(router, local, scope.clone());
     scope.component("API on the socket", async move { served.await.map_err(|error| error.to_string()) });
+}
+
+/// Returns the router for a TCP port, which limits what pods may request.
+pub fn for_network(router: Router) -> Router {
+    Router::new().fallback_service(router).layer(middleware::from_fn(auth::confine_pods))
 }
 
 /// Returns the whole API.

@@ -63,6 +63,13 @@ pub async fn run(manager: &Manager, replication: Replication) -> Result<(), Cont
     http::serve(dispatcher.router(), sockets, certificate.clone(), scope);
     let own = dispatcher.clone();
     let cached = Arc::new(move || own.cached());
+    crate::ipv6_port::Ipv6Port {
+        api: dispatcher.router(),
+        certificate: certificate.clone(),
+        cached: cached.clone(),
+        changes: None,
+    }
+    .serve(options, scope);
     ConsolePorts { api: dispatcher.router(), certificate: certificate.clone(), cached, changes: None }.serve(options, scope);
     scope.component("mirror on disk", replication.clone().keep_mirror());
     let (leader, dispatcher) = (watch::Sender::new(None), &dispatcher);

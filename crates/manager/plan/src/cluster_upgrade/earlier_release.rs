@@ -4,7 +4,7 @@ use api::{
     ClusterState, Error, Result,
     cluster::upgrade::Binary,
     resource::{Kind, Spec},
-    spec::PodTemplate,
+    spec::{PodTemplate, PublishedPort},
     volume::{Driver, unprotected::linked_file},
 };
 use std::collections::BTreeSet;
@@ -15,8 +15,8 @@ const MAX_NAMED: usize = 10;
 /// Fails if a stored object has a kind or setting that the binary's version is known to reject.
 pub fn check_objects(binary: &Binary, state: &ClusterState) -> Result<()> {
     let mut found = match binary.facts.version.as_str() {
-        "0.1.0" => [added_in_0_2(state), added_in_0_3(state), providers_and_ipv6(state)].concat(),
-        "0.2.0" => [added_in_0_3(state), providers_and_ipv6(state)].concat(),
+        "0.1.0" => [added_in_0_2(state), added_in_0_3(state)].concat(),
+        "0.2.0" => added_in_0_3(state),
         _ => Vec::new(),
     };
     if found.is_empty() {
@@ -38,7 +38,7 @@ fn added_in_0_3(state: &ClusterState) -> Vec<String> {
     let jobs = state.jobs.values().filter(|job| has_link(&job.template)).map(|job| ("job", &job.name));
     let containers = state.containers.values().filter(|one| has_link(&one.template)).map(|one| ("container", &one.name));
     let linked = jobs.chain(containers).map(|(kind, name)| format!("{kind} {name} (volume of a single file)"));
-    linked.chain(site_options(state)).collect()
+    linked.chain(site_options(state)).chain(providers_and_ipv6(state)).chain(ipv6_settings(state)).collect()
 }
 
 /// Names the web servers and sites with settings that release 0.2.0 cannot decode.
@@ -72,6 +72,17 @@ fn providers_and_ipv6(state: &ClusterState) -> Vec<String> {
         Some(format!("{} {} ({setting})", record.spec.kind().as_str(), record.name))
     });
     records.collect()
+}
+
+/// Names the settings for public IPv6. Release 0.2.0 would leave the servers' IPv6 relays running with their last ports, and does
+/// not forward a port that is published at 0.0.0.0.
+fn ipv6_settings(state: &ClusterState) -> Vec<String> {
+    let is_limited = |ports: &[PublishedPort]| ports.iter().any(|port| port.address.is_some_and(|own| own.is_unspecified()));
+    let jobs = state.jobs.values().filter(|job| is_limited(&job.template.publish)).map(|job| ("job", &job.name));
+    let containers =
+        state.containers.values().filter(|one| is_limited(&one.template.publish)).map(|one| ("container", &one.name));
+    let cluster = state.cluster.iter().filter(|own| own.public_ipv6).map(|own| format!("cluster {} (public IPv6)", own.name));
+    cluster.chain(jobs.chain(containers).map(|(kind, name)| format!("{kind} {name} (port at 0.0.0.0)"))).collect()
 }
 
 /// Names the objects that release 972971a0 cannot decode. It is the only release of this format that calls itself 0.1.0.

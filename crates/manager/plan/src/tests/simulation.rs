@@ -74,6 +74,7 @@ pub fn world(commands: &str) -> World {
         created: world.now,
         key_age: None,
         open_projects: false,
+        public_ipv6: false,
         rebalancing: Default::default(),
         bgp: None,
     }));

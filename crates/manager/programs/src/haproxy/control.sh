@@ -5,6 +5,7 @@
 (set -o pipefail) 2> /dev/null || exec bash "$0" "$@"
 set -euo pipefail
 cd /etc/roost
+[ -e /proc/net/if_inet6 ] || export NO_IPV6=1
 
 # Sends one line to the runtime API and prints the answer.
 ask() {

@@ -16,11 +16,12 @@ const HEALTH_CHECK_OPTIONS: &str = "check inter 1s fastinter 200ms fall 2 rise 1
 /// returns status 500 when that is too little.
 const HEADER_BUFFER_SETTINGS: &str = "global\n    tune.bufsize 26624\n    tune.maxrewrite 11264\n\n";
 
-/// Generates the files of an HAProxy load balancer: its configuration, certificates and control script.
-pub fn config_dir(spec: &Lb, https: Https<'_>, pool: &[Member]) -> ConfigDir {
+/// Generates the files of an HAProxy load balancer: its configuration, certificates and control script. With `ipv6`, it
+/// listens on IPv6 too, where it sees the addresses of the clients that use IPv6.
+pub fn config_dir(spec: &Lb, https: Https<'_>, pool: &[Member], ipv6: bool) -> ConfigDir {
     let mut dir = ConfigDir::new(include_str!("control.sh"));
     let threads = spec.workers.map(|workers| format!("global\n    nbthread {workers}\n\n")).unwrap_or_default();
-    let sections = [resolvers(spec), frontend(spec, https), backend(spec, pool)].concat();
+    let sections = [resolvers(spec), frontend(spec, https, ipv6), backend(spec, pool)].concat();
     let room =
         if spec.http.request_headers.is_empty() && spec.http.response_headers.is_empty() { "" } else { HEADER_BUFFER_SETTINGS };
     dir.add_text("haproxy.cfg", format!("{threads}{room}{}{sections}", include_str!("common.cfg")));
@@ -45,7 +46,7 @@ fn resolvers(spec: &Lb) -> String {
     section("resolvers dns", own.chain(spec.resolvers.is_empty().then(|| "parse-resolv-conf".to_owned())).collect())
 }
 
-fn frontend(spec: &Lb, https: Https<'_>) -> String {
+fn frontend(spec: &Lb, https: Https<'_>, ipv6: bool) -> String {
     let mut lines = vec![format!("mode {}", mode(spec))];
     if spec.log {
         lines.extend(["log global".to_owned(), format!("option {}log", mode(spec))]);
@@ -56,8 +57,18 @@ fn frontend(spec: &Lb, https: Https<'_>) -> String {
         (_, Some(_)) => lines.push(format!("bind :{} ssl crt site.crt", spec.port)),
         (_, None) => lines.push(format!("bind :{}", spec.port)),
     }
+    if ipv6 {
+        lines.extend(ipv6_binds(&lines));
+    }
     lines.push("default_backend servers".to_owned());
     section("frontend clients", lines)
+}
+
+/// Returns the IPv6 counterparts of the `bind` lines. The control script sets `NO_IPV6` on a kernel without IPv6, where they
+/// would keep HAProxy from starting.
+fn ipv6_binds(lines: &[String]) -> Vec<String> {
+    let binds = lines.iter().filter_map(|line| Some(format!("bind [::]:{} v6only", line.strip_prefix("bind :")?)));
+    [".if !defined(NO_IPV6)".to_owned()].into_iter().chain(binds).chain([".endif".to_owned()]).collect()
 }
 
 fn http_frontend(spec: &Lb, https: Https<'_>) -> Vec<String> {
@@ -143,6 +154,8 @@ mod tests {
         let spec: Lb = api::json::from_value(spec).unwrap();
         let pool = ["10.0.4.20:9000", "example.org:80"].map(|at| Member::new(at.to_owned(), 2));
         let https = Https { tls: spec.tls.as_ref(), thumbprint: Some("thumb") };
-        insta::assert_snapshot!([resolvers(&spec), frontend(&spec, https), backend(&spec, &pool)].concat());
+        insta::assert_snapshot!([resolvers(&spec), frontend(&spec, https, false), backend(&spec, &pool)].concat());
+        let binds = "    bind [::]:80 v6only\n    bind [::]:443 ssl crt site.crt alpn h2,http/1.1 v6only\n    .endif\n";
+        assert!(frontend(&spec, https, true).contains(binds));
     }
 }

@@ -7,15 +7,15 @@ use model::{
     collections::{CollectMap as _, Order as _},
     network::{
         dataplane::{
-            BRIDGE, Bridge, CrossNetworkRule, Dataplane, ExtraLink, LinkIpv6, LinkLan, Overlay, PodLink, Segment, TUNNEL,
-            VXLAN_PORT, tunnel_mac,
+            BRIDGE, Bridge, CrossNetworkRule, Dataplane, DirectPods, ExtraLink, LinkIpv6, LinkLan, Overlay, PodLink, Segment,
+            TUNNEL, VXLAN_PORT, tunnel_mac,
         },
         ipv6::Prefix,
         mesh::Mesh,
     },
     primitives::name::InstanceId,
     spec::{
-        NetworkMode, Protocol, Spread,
+        ContainerKind, ContainerTemplate, NetworkMode, PodTemplate, Protocol, Spread,
         service_account::{API_PORT, RELAY_PORT, api_address},
     },
 };
@@ -45,6 +45,7 @@ pub fn dataplane(assignment: &Assignment) -> Dataplane {
         policies: Default::default(),
         replicated_store: network.replicated_store,
         exposed_console: network.exposed_console,
+        public_ipv6: network.public_ipv6.then(|| direct_pods(assignment)),
         redirects: assignment.names.redirects.clone(),
     }
 }
@@ -76,6 +77,36 @@ fn fences(assignment: &Assignment) -> BTreeMap<Ipv4Addr, Vec<Ipv4Net>> {
         addresses.map(move |address| (address, Ipv4Net::aggregate(&template.allow)))
     });
     fenced.collect_map()
+}
+
+/// Returns the local backends of published ports that restrict their clients neither with an allow list nor with a policy, and
+/// cannot have a firewall of their own.
+fn direct_pods(assignment: &Assignment) -> DirectPods {
+    let is_open = |template: &PodTemplate| {
+        matches!(template.network, NetworkMode::Cluster | NetworkMode::Attached)
+            && template.allow.is_empty()
+            && !template.containers.iter().any(may_have_firewall)
+    };
+    let routes = assignment.routes.iter().filter(|route| route.is_on_all_addresses());
+    let backends: BTreeSet<Ipv4Addr> = routes.flat_map(|route| &route.targets).map(|target| *target.address.ip()).collect();
+    let filter = &assignment.network.policies;
+    let has_policy = |id: &InstanceId| {
+        let mut names = filter.pods.get(id).into_iter().flat_map(|pod| &pod.policies);
+        names.any(|name| filter.policies.get(name).is_none_or(|policy| policy.ingress.is_some()))
+    };
+    let pods = assignment.pods_with(is_open).filter(|(id, ..)| !has_policy(id));
+    let addresses = pods.flat_map(|(id, pod, _)| {
+        std::iter::once(pod.address).chain(pod.leases.iter().map(|lease| lease.address)).map(move |address| (address, id))
+    });
+    addresses.filter(|(address, _)| backends.contains(address)).collect_map()
+}
+
+/// Whether a container may load firewall rules in its namespace. Such rules usually accept everything from the loopback
+/// interface.
+fn may_have_firewall(container: &ContainerTemplate) -> bool {
+    /// The bit of `CAP_NET_ADMIN` (capabilities(7)).
+    const NET_ADMIN: u64 = 1 << 12;
+    container.kind == ContainerKind::System || container.rights.capabilities(0) & NET_ADMIN != 0
 }
 
 /// Returns the settings of the bridge that this server's pods are connected to.
@@ -214,6 +245,24 @@ mod tests {
         };
         assignment.routes = Arc::new(vec![route.clone()]);
         assert_eq!(dataplane(&assignment).routes, [route]);
+    }
+
+    #[test]
+    fn a_pod_that_restricts_its_clients_gets_no_direct_connections() {
+        let direct = |change: fn(&mut PodTemplate)| {
+            let (mut assignment, pod, mut template) = (testing::assignment(1), testing::pod("web/1", 9), testing::template());
+            change(&mut template);
+            let route = serde_json::json!({"port": 80, "protocol": "tcp", "targets": [format!("{}:80", pod.address)]});
+            assignment.routes = Arc::new(vec![model::json::from_value(route).unwrap()]);
+            assignment.templates.insert(pod.template.clone(), template.into());
+            assignment.pods.insert(InstanceId(7), pod);
+            assert_eq!(dataplane(&assignment).public_ipv6, None);
+            assignment.network.public_ipv6 = true;
+            dataplane(&assignment).public_ipv6.unwrap().len()
+        };
+        assert_eq!(direct(|_| ()), 1);
+        assert_eq!(direct(|template| template.allow = vec![Ipv4Net::default()]), 0);
+        assert_eq!(direct(|template| template.containers[0].rights.add = vec!["NET_ADMIN".to_owned()]), 0);
     }
 
     #[test]

@@ -60,6 +60,7 @@ pub fn assignment(generation: u64) -> Assignment {
             policies: Default::default(),
             replicated_store: false,
             exposed_console: false,
+            public_ipv6: false,
             number: 1,
             underlay: "192.0.2.1".parse().unwrap(),
             subnet: "10.70.1.0/24".parse().unwrap(),

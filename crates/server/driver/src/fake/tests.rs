@@ -72,6 +72,7 @@ fn the_network_passes_the_suite() {
         policies: Default::default(),
         replicated_store: false,
         exposed_console: false,
+        public_ipv6: None,
         redirects: Default::default(),
         bridge,
         overlay: None,

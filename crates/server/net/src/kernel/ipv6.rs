@@ -14,7 +14,7 @@ use rtnetlink::{
         AddressFamily, RouteNetlinkMessage,
         address::{AddressAttribute, AddressHeaderFlags, CacheInfo},
         neighbour::{NeighbourAddress, NeighbourAttribute},
-        route::{RouteAddress, RouteAttribute, RouteMessage, RouteProtocol},
+        route::{RouteAddress, RouteAttribute, RouteMessage, RouteProtocol, RouteType},
         rule::{RuleAction, RuleAttribute, RuleMessage},
     },
 };
@@ -81,6 +81,16 @@ pub fn source_requests(table: u32, from: Option<Ipv6Addr>) -> Vec<Request> {
     message.header.src_len = 128;
     message.attributes.push(RuleAttribute::Source(from.into()));
     vec![remove, Request { flags: NLM_F_CREATE, ..Change::Add.request(&what, RouteNetlinkMessage::NewRule(message)) }]
+}
+
+/// Builds the request for a route that delivers packets for `to` to the namespace's own sockets, without giving an interface such
+/// an address. `loopback` is the index of `lo`.
+pub fn local_route_request(loopback: u32, table: u32, to: Ipv6Net) -> Request {
+    let mut request = request(Change::Add, loopback, Item::Route { table, to, via: None });
+    if let RouteNetlinkMessage::NewRoute(message) = &mut request.message {
+        message.header.kind = RouteType::Local;
+    }
+    request
 }
 
 impl Netlink {

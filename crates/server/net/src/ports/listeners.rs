@@ -1,5 +1,6 @@
 //! Finds the programs that listen on the server's own ports, from the kernel's socket tables and the processes' descriptors.
 
+use crate::identifiers::RELAY_PROCESS;
 use model::{path::CONSOLE_PORT, report::HeldPort, spec::Protocol};
 use std::{
     collections::BTreeMap,
@@ -29,7 +30,8 @@ struct Listener {
 pub struct ListenerCache(Vec<Listener>, Vec<HeldPort>);
 
 impl ListenerCache {
-    /// Returns every port that is in use in the calling thread's network namespace, except those of this process.
+    /// Returns every port that is in use in the calling thread's network namespace, except those of this process and the IPv6
+    /// relay.
     pub fn bound_ports(&mut self) -> Vec<HeldPort> {
         let listeners = listeners();
         if self.0 != listeners {
@@ -59,7 +61,8 @@ fn resolve_owners(listeners: &[Listener]) -> Vec<HeldPort> {
     let mut all: Vec<HeldPort> = Vec::new();
     for &Listener { port, protocol, inode } in listeners {
         let program = match owners.get(&inode) {
-            Some((pid, _)) if *pid == own => continue,
+            // The IPv6 relay listens on the published ports.
+            Some((pid, program)) if *pid == own || program.as_bytes() == RELAY_PROCESS.to_bytes() => continue,
             Some((_, program)) => program.clone(),
             None => KERNEL.to_owned(),
         };

@@ -12,7 +12,10 @@ use crate::{
 };
 use base::sync::IgnorePoison as _;
 use model::{
-    network::{dataplane::reserved_port_purpose, wireguard},
+    network::{
+        dataplane::{Dataplane, reserved_port_purpose},
+        wireguard,
+    },
     report::HeldPort,
     spec::Protocol,
 };
@@ -78,4 +81,14 @@ fn reserve_port(port: u16, protocol: Protocol) -> Result<OwnedFd> {
     let own = socket(AddressFamily::Inet, kind, SockFlag::SOCK_CLOEXEC, None).map_err(failed)?;
     bind(own.as_raw_fd(), &SockaddrIn::new(0, 0, 0, 0, port)).map_err(failed)?;
     Ok(own)
+}
+
+/// Whether a workload receives the connections to the web console's port at the server's own addresses.
+pub fn publishes_console_port(dataplane: &Dataplane) -> bool {
+    let port = model::path::CONSOLE_PORT;
+    dataplane.routes.iter().any(|route| {
+        (route.protocol, route.vip, route.single_address()) == (Protocol::Tcp, None, None)
+            && port.checked_sub(route.port).is_some_and(|offset| offset < route.count)
+            && !route.except.contains(&port)
+    })
 }

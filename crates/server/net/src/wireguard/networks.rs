@@ -117,6 +117,7 @@ mod tests {
             policies: Default::default(),
             replicated_store: false,
             exposed_console: false,
+            public_ipv6: None,
             redirects: Default::default(),
             fences: Default::default(),
             projects: None,

@@ -210,6 +210,7 @@ pub fn dataplane(number: u16, servers: u16, routes: Vec<Route>) -> Dataplane {
         policies: Default::default(),
         replicated_store: false,
         exposed_console: false,
+        public_ipv6: None,
         redirects: Default::default(),
         fences: Default::default(),
         projects: None,

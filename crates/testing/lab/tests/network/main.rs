@@ -14,6 +14,7 @@ mod names_on_demand;
 mod nat;
 mod policies;
 mod port_ranges;
+mod public_ipv6;
 mod rules;
 mod static_address;
 

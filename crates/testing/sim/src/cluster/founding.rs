@@ -46,6 +46,7 @@ pub async fn first_server(store: &Rc<DurableStore>) -> Result<Server> {
         created: now,
         key_age: None,
         open_projects: false,
+        public_ipv6: false,
         rebalancing: Default::default(),
         bgp: None,
     };

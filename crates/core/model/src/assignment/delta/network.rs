@@ -38,6 +38,7 @@ patch_fields!(NetworkAssignment => NetworkPatch {
         domain: String,
         replicated_store: bool,
         exposed_console: bool,
+        public_ipv6: bool,
     }
     patched { peers: Peers, mesh: Mesh, speaker: Option<BgpSpeaker>, projects: ProjectNetworks, policies: PolicyFilter }
     ignored {}

@@ -43,10 +43,10 @@ fn translate(port: &Port, at: &Position, report: &mut Report) -> Result<Option<P
         _ => return Err(at.error("only TCP and UDP ports can be published")),
     };
     let address = match port.host_ip.parse() {
-        Ok(IpAddr::V4(address)) => Some(address).filter(|address| !address.is_unspecified()),
+        Ok(IpAddr::V4(address)) => Some(address),
         Ok(IpAddr::V6(address)) if address.is_unspecified() => None,
         Ok(IpAddr::V6(_)) => {
-            report.note(at, "this port has no effect: ports are published only on IPv4 addresses");
+            report.note(at, "this port has no effect: it names a single IPv6 address, and only [::] is supported");
             return Ok(None);
         }
         Err(_) => None,

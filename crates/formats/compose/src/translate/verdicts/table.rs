@@ -150,7 +150,7 @@ const SERVICE_DETAILS: &[(&str, Verdict)] = &[
     ("networks.*.link_local_ips", NoEffect("a container has one address in each network")),
     ("networks.*.mac_address", NO_MAC_ADDRESS),
     ("ports.*.target", WORKS),
-    ("ports.*.host_ip", Supported("Ports are published only on IPv4 addresses.")),
+    ("ports.*.host_ip", Supported("An IPv4 address, 0.0.0.0 for IPv4 only, or :: for all addresses.")),
     ("ports.*.protocol", Supported("`sctp` is refused.")),
     ("ports.*.published", Supported("Without it, a free port from 32768 on is used. Of a range, the first is used.")),
     ("ports.*.mode", NoEffect("a port is published on every server")),

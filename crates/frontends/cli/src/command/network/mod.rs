@@ -12,7 +12,10 @@ use crate::{
 };
 use api::{
     Error, Name, Result,
-    network::connectivity::{Hop, PathCheckView},
+    network::{
+        connectivity::{Hop, PathCheckView},
+        ipv6::PublicIpv6,
+    },
     path,
     resource::{
         Kind, Network, NetworkType, RecordView, Spec,
@@ -52,6 +55,19 @@ pub enum Command {
     /// Example: roost network keys
     Keys(ListArgs),
     Rotate(keys::RotateArgs),
+    /// Show or set whether published ports, sites and the API are open over IPv6
+    ///
+    /// With `on`, every port that is published without an address opens at the servers' IPv6 addresses, so check their firewalls
+    /// first.
+    ///
+    /// Example: roost network public-ipv6 on
+    PublicIpv6 {
+        /// The new setting
+        #[arg(value_parser = ["on", "off"])]
+        setting: Option<String>,
+        #[command(flatten)]
+        change: DryRunArgs,
+    },
 }
 
 /// Create a network
@@ -296,6 +312,12 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
         Command::Delete(args) => resource::delete(client, Kind::Network, &args).await,
         Command::Keys(args) => keys::list(client, &args).await,
         Command::Rotate(args) => keys::rotate(client, args).await,
+        Command::PublicIpv6 { setting: None, .. } => {
+            output::print(&format!("{}\n", client.get::<PublicIpv6>(path::PUBLIC_IPV6).await?)).map(|()| 0)
+        }
+        Command::PublicIpv6 { setting: Some(setting), change } => {
+            apply_change(client, Route::put(path::PUBLIC_IPV6), &PublicIpv6 { enabled: setting == "on" }, change.dry_run).await
+        }
         Command::Check(args) => check(client, args).await,
         Command::Join(JoinArgs { network, container, ip, alias, change }) => {
             let attachment = Attachment { network, address: ip, aliases: alias };

@@ -387,7 +387,7 @@ pub async fn print_container_summary(client: &Client, view: &ContainerView) {
     if let (Some(port), Ok(home)) =
         (view.publish.first(), client.get::<api::view::ServerView>(&format!("{}/{server}", path::SERVERS)).await)
     {
-        let address = port.address.map_or(home.spec.address, Into::into);
+        let address = port.single_address().map_or(home.spec.address, Into::into);
         line.push_str(&format!(" · {}", port_url(address, port)));
     }
     message::done(&line);

@@ -2,13 +2,13 @@
 
 use crate::http::{
     Acting, ApiState, JsonResult,
-    query::{DryRun, RemoveQuery},
+    query::{DryRun, RemoveQuery, StrictDryRun},
     watch::{WatchQuery, watch},
 };
 use admit::Actor;
 use api::{
     Name,
-    network::mesh::RotateRequest,
+    network::{ipv6::PublicIpv6, mesh::RotateRequest},
     path,
     view::{ChangeSummary, JoinRequest, JoinResponse, ServerView},
 };
@@ -38,6 +38,7 @@ pub fn routes() -> Router<ApiState> {
         .route(&format!("{one}/cordon"), post(cordon::<true>))
         .route(&format!("{one}/uncordon"), post(cordon::<false>))
         .route(path::ROTATE, post(rotate_keys))
+        .route(path::PUBLIC_IPV6, get(public_ipv6).put(set_public_ipv6))
 }
 
 async fn list(cluster: ScopedCluster, Query(query): Query<WatchQuery>) -> Response {
@@ -103,6 +104,19 @@ async fn join(
 ) -> JsonResult<JoinResponse> {
     let peer = peer.map(|Extension(ConnectInfo(peer))| peer.ip().to_canonical());
     Ok(Json(servers.join(&request, peer).await?))
+}
+
+async fn public_ipv6(State(servers): State<Servers>) -> Json<PublicIpv6> {
+    Json(servers.public_ipv6())
+}
+
+async fn set_public_ipv6(
+    State(servers): State<Servers>,
+    Extension(actor): Extension<Actor>,
+    Query(query): Query<StrictDryRun>,
+    Body(wanted): Body<PublicIpv6>,
+) -> JsonResult<ChangeSummary> {
+    Ok(Json(servers.set_public_ipv6(&actor, wanted, query.dry_run).await?))
 }
 
 async fn rotate_keys(

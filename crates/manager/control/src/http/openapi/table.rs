@@ -106,6 +106,12 @@ pub const OPERATIONS: &[Operation] = &[
         .query::<DryRun>()
         .request_body::<RotateRequest>()
         .json_response::<ChangeSummary>(),
+    get("/v1/cluster/ipv6", "show_public_ipv6", "Show whether published ports and the API are open over IPv6")
+        .json_response::<api::network::ipv6::PublicIpv6>(),
+    put("/v1/cluster/ipv6", "set_public_ipv6", "Open or close published ports and the API for IPv6")
+        .query::<crate::http::query::StrictDryRun>()
+        .request_body::<api::network::ipv6::PublicIpv6>()
+        .json_response::<ChangeSummary>(),
     get("/v1/keyring", "show_keyring", "Show the state of the keys that encrypt secrets").json_response::<KeyringView>(),
     post("/v1/keyring/rotate", "rotate_keyring", "Encrypt all secrets with a new key")
         .query::<RotateKeyringQuery>()

@@ -20,6 +20,7 @@ pub(super) struct Membership {
     mesh: MeshMembers,
     replicated_store: bool,
     exposed_console: bool,
+    public_ipv6: bool,
     /// The managers, if there are several.
     pub managers: Arc<Vec<ManagerAddress>>,
 }
@@ -38,6 +39,7 @@ impl Membership {
             mesh: MeshMembers::new(view.state),
             replicated_store: view.state.membership.members.len() > 1,
             exposed_console: view.state.console.exposed,
+            public_ipv6: view.state.cluster.as_ref().is_some_and(|cluster| cluster.public_ipv6),
             managers: Arc::new(managers(view.state)),
         }
     }
@@ -67,6 +69,7 @@ impl Membership {
             policies: Default::default(),
             replicated_store: self.replicated_store,
             exposed_console: self.exposed_console,
+            public_ipv6: self.public_ipv6,
         })
     }
 }

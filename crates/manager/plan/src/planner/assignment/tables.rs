@@ -99,7 +99,7 @@ impl ClusterTables {
         let mut impact = Impact::between(&old, &new);
         // The relay of servers behind NAT is a manager that is not lost.
         let may_move_relay = new.membership.members.keys().any(|name| old.liveness(name) != new.liveness(name));
-        let has_new_settings = old.membership != new.membership || old.console != new.console;
+        let has_new_settings = old.membership != new.membership || old.console != new.console || old.cluster != new.cluster;
         if let Some(fresh) = (!old.servers.ptr_eq(&new.servers) || has_new_settings || may_move_relay)
             .then(|| Membership::new(&view))
             .filter(|fresh| *fresh != self.membership)

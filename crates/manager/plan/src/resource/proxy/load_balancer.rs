@@ -39,7 +39,7 @@ pub fn admit(state: &ClusterState, name: &Name, mut spec: Lb, before: Option<&Lb
     }
     if let Some(mut floating) = spec.vip.take() {
         // A server holds the floating IP only while its own load balancer accepts connections.
-        let plain = spec.publish.iter().find(|port| port.container == spec.port && port.address.is_none());
+        let plain = spec.publish.iter().find(|port| port.container == spec.port && port.single_address().is_none());
         floating.checks = plain.and_then(|port| NonZeroU16::new(port.host)).into_iter().collect();
         spec.vip = Some(vip::admit(state, name, floating, before.and_then(|before| before.vip.as_ref()))?);
     }
@@ -66,7 +66,7 @@ pub fn expand(resolver: &Resolver<'_>, record: &Record, spec: &Lb) -> Expansion 
     let Some(image) = &spec.image else {
         return Expansion { forward: Some(forward(state, spec, &resolver.pool(&spec.backends))), ..out };
     };
-    let dir = config_dir(spec, certificates::https(state, spec.frontend()), &resolver.proxy_pool(&spec.backends));
+    let dir = config_dir(state, spec, certificates::https(state, spec.frontend()), &resolver.proxy_pool(&spec.backends));
     out.checked = dir.contents();
     let health = Some(HealthCheck::new(Probe::Tcp(STATISTICS_PORT)));
     let main = ContainerTemplate {
@@ -80,9 +80,9 @@ pub fn expand(resolver: &Resolver<'_>, record: &Record, spec: &Lb) -> Expansion 
     out
 }
 
-fn config_dir(spec: &Lb, https: Https<'_>, pool: &[Member]) -> ConfigDir {
+fn config_dir(state: &ClusterState, spec: &Lb, https: Https<'_>, pool: &[Member]) -> ConfigDir {
     if spec.engine == Engine::Haproxy {
-        haproxy::config_dir(spec, https, pool)
+        haproxy::config_dir(spec, https, pool, state.cluster.as_ref().is_some_and(|cluster| cluster.public_ipv6))
     } else {
         nginx::balancer::config_dir(spec, https, pool)
     }

@@ -17,7 +17,7 @@ pub fn admit(state: &ClusterState, name: &Name, mut spec: Webserver, floating_be
     spec.set_servers(&servers);
     if let Some(mut floating) = spec.vip.take() {
         // Nginx listens on port 443 only once a site has a certificate, so the check uses port 80.
-        let plain = spec.publish.iter().find(|port| port.container == 80 && port.address.is_none());
+        let plain = spec.publish.iter().find(|port| port.container == 80 && port.single_address().is_none());
         floating.checks = plain.and_then(|port| std::num::NonZeroU16::new(port.host)).into_iter().collect();
         spec.vip = Some(vip::admit(state, name, floating, floating_before)?);
     }

@@ -7,6 +7,7 @@ mod hello;
 mod installer;
 mod join;
 mod liveness;
+mod public_ipv6;
 mod report_bases;
 mod report_events;
 mod sessions;

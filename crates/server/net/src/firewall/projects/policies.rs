@@ -5,7 +5,10 @@
 //! overrides the other direction or the isolation of projects.
 
 use super::{Content, ProjectRules, TABLE, bridge::mac};
-use crate::pods::interfaces::{host_link, names};
+use crate::{
+    identifiers::STAND_INS,
+    pods::interfaces::{host_link, names},
+};
 use ipnet::IpNet;
 use model::network::{
     ipv6::LINK_LOCAL,
@@ -133,7 +136,13 @@ impl Writer<'_> {
             parts.sort();
             parts.dedup();
             let except = if parts.is_empty() { String::new() } else { format!("{ip} {field} != {{ {} }} ", parts.join(", ")) };
-            self.add("rule", &format!("{parent} {ip} {field} {} {except}jump {chain}", one.range.trunc()));
+            // The stand-in for an IPv6 client hides its address, so it matches only the range of all IPv6 addresses.
+            let has_stand_ins = matches!(one.range, IpNet::V4(own) if own.contains(&STAND_INS) || STAND_INS.contains(&own));
+            let real = if has_stand_ins { format!("ip {field} != {STAND_INS} ") } else { String::new() };
+            self.add("rule", &format!("{parent} {ip} {field} {} {except}{real}jump {chain}", one.range.trunc()));
+            if one.range == IpNet::V6(Default::default()) && one.except.is_empty() {
+                self.add("rule", &format!("{parent} ip {field} {STAND_INS} jump {chain}"));
+            }
         }
     }
 

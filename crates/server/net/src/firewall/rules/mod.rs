@@ -16,6 +16,7 @@ pub mod lan;
 mod load_balancing;
 mod port_ranges;
 mod protected_ports;
+mod relay;
 mod segments;
 mod udp_flows;
 mod zones;
@@ -101,6 +102,8 @@ pub struct Ruleset {
     /// IPv6 subnets of networks, by their IPv4 ranges.
     ipv6: BTreeMap<Ipv4Net, model::network::ipv6::Prefix>,
     fences: allowed_sources::Fences,
+    /// The ports on which the IPv6 relay may listen.
+    relayed: BTreeSet<(u16, Protocol)>,
 }
 
 /// The settings that determine the table's chains. They rarely change, and a change replaces the whole table.
@@ -123,6 +126,8 @@ struct TableConfig {
     ipv6: bool,
     /// Whether any local network is on a physical LAN.
     lan: bool,
+    /// Whether published ports are open over IPv6.
+    public_ipv6: bool,
     /// The VNI of the default network, if its tunnel runs over WireGuard.
     encrypted_vni: Option<u32>,
 }
@@ -160,6 +165,7 @@ impl Ruleset {
             open: dataplane.speaker.as_ref().is_some_and(|speaker| !speaker.routers.is_empty()),
             ipv6: dataplane.prefixes().next().is_some(),
             lan: dataplane.segments.iter().any(|segment| segment.lan().is_some()),
+            public_ipv6: dataplane.public_ipv6.is_some(),
             encrypted_vni: overlay.filter(|overlay| overlay.kind == NetworkType::Wireguard).map(|overlay| overlay.vni),
         };
         let v4 = |address: IpAddr| match address {
@@ -178,7 +184,8 @@ impl Ruleset {
                 .filter(|route| route.count == 1)
                 .map(|route| {
                     let protocol = if route.protocol == Protocol::Udp { Proto::Udp } else { Proto::Tcp };
-                    let forward = PortForward { address: route.address, spread: route.spread, targets: route.targets.clone() };
+                    let forward =
+                        PortForward { address: route.single_address(), spread: route.spread, targets: route.targets.clone() };
                     (Published { protocol, port: route.port, vip: route.vip }, forward)
                 })
                 .collect(),
@@ -192,6 +199,7 @@ impl Ruleset {
             special: segments::SpecialRanges::new(&dataplane.segments),
             ipv6: dataplane.prefixes().collect(),
             fences: dataplane.fences.clone(),
+            relayed: dataplane.ipv6_routes().flat_map(Route::open_ports).collect(),
             crossings: dataplane.segments.iter().flat_map(|segment| segment.crossings.iter().copied()).collect(),
         }
     }
@@ -212,7 +220,7 @@ impl Ruleset {
         let none = BTreeSet::new();
         segments::pairs(former.map_or(&none, |former| &former.segments), &self.segments)
             + &ipv6::pairs(former, self)
-            + &allowed_sources::changes(former.map_or(&BTreeMap::new(), |former| &former.fences), &self.fences)
+            + &allowed_sources::changes(former, self)
     }
 
     /// Whether the two rule sets differ in their [`TableConfig`], so that the tables must be replaced as a whole.
@@ -226,6 +234,7 @@ impl Ruleset {
 pub fn render_whole(rules: &Ruleset) -> String {
     let mut out = String::from("add table inet roost\ndelete table inet roost\n");
     out += &render_table(&rules.fixed);
+    out += &rules.fixed.relay_chains();
     for (set, elements) in elements(rules) {
         change_set(&mut out, set, &BTreeSet::new(), &elements);
     }
@@ -269,7 +278,7 @@ fn elements(rules: &Ruleset) -> Vec<(&'static str, BTreeSet<String>)> {
     } else {
         Vec::new()
     };
-    own.into_iter().chain(further).collect()
+    own.into_iter().chain(further).chain(relay::elements(rules)).collect()
 }
 
 /// Returns the backends of virtual addresses that are in none of the cluster's networks.

@@ -52,7 +52,7 @@ fn backends(route: &Route) -> Vec<Backend> {
 
 fn rules(route: &Route) -> String {
     let (protocol, backends) = (route.protocol.as_str(), backends(route));
-    let destination = match (route.vip, route.address) {
+    let destination = match (route.vip, route.single_address()) {
         (Some(vip), _) => format!("ip daddr {vip}"),
         (None, Some(address)) => format!("ip daddr {address} fib daddr type local"),
         (None, None) => "meta nfproto ipv4 fib daddr type local".to_owned(),

@@ -39,6 +39,7 @@ fn dataplane(remotes: Vec<Remote>, routes: Vec<Route>) -> Dataplane {
         policies: Default::default(),
         replicated_store: false,
         exposed_console: false,
+        public_ipv6: None,
         redirects: Default::default(),
         fences: Default::default(),
         projects: None,
@@ -200,5 +201,19 @@ proptest! {
         let text = render_changes(&before, &ruleset(vec![], routes)).unwrap();
         prop_assert_eq!(text.lines().count(), 3);
         prop_assert!(text.lines().all(|line| line.contains(&format!("tcp-{extra}"))), "{}", text);
+    }
+}
+
+#[test]
+fn an_allow_list_is_not_bypassed_over_ipv6() {
+    let fences = [([10, 88, 1, 5].into(), vec!["10.88.2.0/24".parse().unwrap(), "128.0.0.0/1".parse().unwrap()])].into();
+    let (ipv6, public_ipv6) = (Some(model::network::ipv6::Prefix("fd00::/64".parse().unwrap())), Some(Default::default()));
+    let text = Ruleset::new(&Dataplane { fences, ipv6, public_ipv6, ..dataplane(vec![], vec![]) }, &[]).render_bridge();
+    for rule in [
+        "ip daddr 10.88.1.5 ip protocol tcp ip saddr 248.0.0.0/8 drop",
+        "ip6 daddr fd00::a58:105 meta l4proto tcp ip6 saddr != { fd00::a58:200/120 } drop",
+        "ip6 daddr fe80::5253:a58:105 meta l4proto tcp drop",
+    ] {
+        assert!(text.contains(rule), "{rule}");
     }
 }

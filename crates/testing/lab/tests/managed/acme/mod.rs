@@ -75,6 +75,32 @@ fn a_certificate_is_issued_and_served() {
 }
 
 #[test]
+#[ignore = "long: builds two images from packages"]
+fn certificates_are_validated_and_visitors_are_seen_over_ipv6() {
+    let lab = &cluster(2, &["nginx", "haproxy"]);
+    lab.add_ipv6_addresses();
+    // The names have no IPv4 address, so pebble cannot fall back to one.
+    let line = "pebble-challtestsrv -defaultIPv4= -defaultIPv6=2001:db8::1 -http01= -https01= -tlsalpn01=";
+    let _dns = lab.exec_on(OUTSIDE, &words(line)).start();
+    let pebble = Pebble::start_with(lab, 14_000, "pebble -dnsserver 127.0.0.1:8053", serde_json::json!({}));
+    start_backend(lab, "run -d --name s2:a tiny");
+    ok(lab, "addws s1");
+    ok(lab, &format!("pubapp nginx1 a.example a.app:80 {}", pebble.flags));
+    let assert_visitor = |request: &str| {
+        let page = curl(lab, &format!("-g {request}/cgi-bin/env"));
+        assert!(page.contains("X_FORWARDED_FOR=2001:db8::fe") && page.contains("X_REAL_IP=2001:db8::fe"), "{request}: {page}");
+    };
+    assert_visitor(&format!("--cacert {} --resolve a.example:443:[2001:db8::1] https://a.example", pebble.root));
+    // A balancer without servers runs on one of them, and has its port on both.
+    for (engine, port) in [("haproxy", 8001), ("nginx", 8002)] {
+        ok(lab, &format!("addlb {engine} -n {engine}-lb -b a.app:80 -p {port}:80"));
+        for server in [1, 2] {
+            assert_visitor(&format!("http://[2001:db8::{server}]:{port}"));
+        }
+    }
+}
+
+#[test]
 #[ignore = "long: builds two images from packages, and waits for renewals"]
 fn certificates_are_issued_shared_and_renewed_without_downtime() {
     let lab = &cluster(3, &["nginx", "haproxy"]);

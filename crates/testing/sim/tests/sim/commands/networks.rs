@@ -20,6 +20,18 @@ fn concurrent_changes_are_checked_against_each_other() {
 }
 
 #[test]
+fn public_ipv6_is_off_until_it_is_turned_on() {
+    up(1, |lab| {
+        let shown = || lab.ok(&["network", "public-ipv6"]).stdout;
+        lab.roost(&["network", "public-ipv6", "on", "--dry-run"]).assert_code(2);
+        assert!(shown().contains("is off"));
+        lab.ok(&["network", "public-ipv6", "on"]);
+        assert!(shown().contains("is on"));
+        lab.fails(&["network", "public-ipv6", "yes"], 2);
+    });
+}
+
+#[test]
 fn invalid_bgp_settings_are_rejected() {
     with_tiny(1, |lab| {
         lab.ok(&["network", "add", "one", "--type", "bgp"]);
