@@ -7,8 +7,9 @@ use crate::{
 };
 use api::resource::{Lb, Site};
 
-/// Generates the files of an Nginx load balancer: its configuration, certificates and control script.
-pub fn config_dir(spec: &Lb, https: Https<'_>, pool: &[Member]) -> ConfigDir {
+/// Generates the files of an Nginx load balancer: its configuration, certificates and control script. With `ipv6`, it listens on
+/// IPv6 too.
+pub fn config_dir(spec: &Lb, https: Https<'_>, pool: &[Member], ipv6: bool) -> ConfigDir {
     let route = |path: Option<&str>| {
         Route::Pool(Pool {
             members: pool.to_vec(),
@@ -25,6 +26,7 @@ pub fn config_dir(spec: &Lb, https: Https<'_>, pool: &[Member]) -> ConfigDir {
     let host = Host { name: spec.url.as_deref().unwrap_or("_"), https, site: Some(&site), routes, authenticators: Vec::new() };
     let nginx = Nginx {
         port: spec.port,
+        ipv6,
         https_port: https_port_suffix(&spec.publish),
         plain_http2: spec.scheme().is_grpc() && https.tls.is_none() && spec.acme.is_none(),
         any_name: true,

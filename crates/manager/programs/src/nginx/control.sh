@@ -24,6 +24,11 @@ choose_sites() {
     mv /dev/shm/routes.sites.$$ /dev/shm/routes.sites
 }
 
+# Creates the link through which Nginx finds its IPv6 listeners. They would keep it from starting on a kernel without IPv6.
+link_ipv6() {
+    [ ! -e /proc/net/if_inet6 ] || ln -sn /etc/roost /dev/shm/ipv6 2> /dev/null || [ -L /dev/shm/ipv6 ]
+}
+
 # Prints those of these processes that are workers and accept connections. One that is shutting down has a longer title.
 accepting() {
     for process in "$@"; do
@@ -122,6 +127,7 @@ start)
         while sleep 10; do limit_responses; done < /dev/null &
     fi
     choose_sites
+    link_ipv6
     config_checksum > /dev/shm/front.checksum
     exec nginx -c /etc/roost/nginx.conf -g "daemon off; $(load_modules)"
     ;;
@@ -131,11 +137,14 @@ check)
     (umask 077 && mkdir -p "$trial")
     tar -xmf - -C "$trial"
     choose_sites
+    # The link leads to the present listeners instead of those on trial.
+    [ ! -e /proc/net/if_inet6 ] || sed -i "s,^ *include /dev/shm/ipv6[*]/,include ," "$trial"/*.conf
     nginx -t -q -e /dev/null -c "$trial/nginx.conf" -g "$(load_modules)" || exit 78
     ;;
 apply)
     await_workers
     choose_sites
+    link_ipv6
     checksum=$(config_checksum)
     if [ "$checksum" != "$(cat /dev/shm/front.checksum 2> /dev/null)" ]; then
         # The old workers need their routes until the reload.
@@ -159,7 +168,7 @@ apply)
 status)
     if [ -f /etc/roost/backends.table ] && [ ! -f $table ]; then printf '{"lacks_lua": true, '; else printf '{'; fi
     # Established connections whose local port is one that Nginx listens on.
-    awk '{ split($2, own, ":") } $4 == "0A" { listens[own[2]] } $4 == "01" { open[own[2]]++ }
-        END { for (port in listens) sum += open[port]; printf "\"connections\": %d}\n", sum }' /proc/net/tcp
+    cat /proc/net/tcp /proc/net/tcp6 2> /dev/null | awk '{ split($2, own, ":") } $4 == "0A" { listens[own[2]] } $4 == "01" { open[own[2]]++ }
+        END { for (port in listens) sum += open[port]; printf "\"connections\": %d}\n", sum }'
     ;;
 esac

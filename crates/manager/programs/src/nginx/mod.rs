@@ -4,6 +4,7 @@
 pub mod balancer;
 mod forward_auth;
 mod headers;
+mod listeners;
 mod location;
 mod sign_in;
 mod table;
@@ -28,6 +29,7 @@ use api::resource::{
 };
 use headers::Module;
 use ipnet::IpNet;
+use listeners::Listener;
 use location::{Enclosing, Rewrite};
 use sha2::{Digest as _, Sha256};
 use std::{collections::BTreeSet, net::Ipv4Addr};
@@ -42,9 +44,6 @@ use visitors::AddressList;
 const CLOSE_BEFORE_RELOAD: &str = "if (!-d steady/$tick) {\n    set $closing $close_if_http1;\n}\n";
 /// The directive that logs each request.
 const ACCESS_LOG: &str = "access_log /dev/stdout combined buffer=64k flush=1s;\n";
-/// The `listen` directive for HTTPS. Nginx 1.25 deprecates the `http2` parameter in favour of a directive, but earlier versions
-/// support only the parameter.
-const LISTEN_HTTPS: &str = "listen 443 ssl http2";
 /// The directive that loads a web server's sites. `control.sh` makes that file include `lua.conf`, or `plain.conf` in an image
 /// without Lua.
 const INCLUDE_SITES: &str = "include /dev/shm/routes.sites;\n";
@@ -54,6 +53,8 @@ const INCLUDE_SITES: &str = "include /dev/shm/routes.sites;\n";
 pub struct Nginx<'a> {
     /// The port for plain HTTP.
     port: u16,
+    /// Whether the public ports are open over IPv6 too.
+    ipv6: bool,
     /// Whether the plain port uses HTTP/2 instead of HTTP/1, for gRPC without TLS. Nginx 1.22 cannot serve both on one port.
     plain_http2: bool,
     /// The `:PORT` suffix for redirects to HTTPS, or an empty string for port 443.
@@ -104,9 +105,10 @@ pub struct Pool {
 
 impl<'a> Nginx<'a> {
     /// Creates the settings of a web server. `hosts` are its sites, with their backends resolved.
-    pub fn for_webserver(spec: &'a Webserver, hosts: Vec<Host<'a>>) -> Self {
+    pub fn for_webserver(spec: &'a Webserver, hosts: Vec<Host<'a>>, ipv6: bool) -> Self {
         Self {
             port: 80,
+            ipv6,
             // Visitors reach HTTPS at the balancer's port.
             https_port: if spec.proxy_protocol_from.is_empty() { https_port_suffix(&spec.publish) } else { String::new() },
             balancers: &spec.proxy_protocol_from,
@@ -132,6 +134,7 @@ impl<'a> Nginx<'a> {
             dir.add_text("backends.table", table::render(&self.hosts));
             dir.add_text(WEBSERVER_FILE, include_str!("router.conf"));
         }
+        self.add_ipv6_listeners(&mut dir);
         for host in &self.hosts {
             host.https.tls.iter().for_each(|tls| dir.add_certificate(&host.file(), tls));
             host.site
@@ -170,7 +173,7 @@ impl<'a> Nginx<'a> {
         let trust = TrustedProxies::from_lists(&[self.trusted_proxies]);
         text += &self.shared_directives(&trust);
         if !self.any_name {
-            text += &format!("\nserver {{\n    listen {} {};\n    return 404;\n}}\n", self.port, self.default_server());
+            text += &format!("\n{}", block("server", &(self.listen(Listener::DefaultHttp) + "return 404;\n")));
             text += &self.default_https();
         }
         text += &self.upstreams();
@@ -197,11 +200,6 @@ impl<'a> Nginx<'a> {
         format!("log_format responses '{tenant}$server_name $status $request_time $upstream_header_time';\n")
     }
 
-    /// Returns the parameters of the default server's `listen` directive. The PROXY protocol then applies to all servers on the port.
-    const fn default_server(&self) -> &'static str {
-        if self.balancers.is_empty() { "default_server" } else { "default_server proxy_protocol" }
-    }
-
     fn balancer_list(&self) -> Option<AddressList> {
         AddressList::new("$realip_remote_addr", self.balancers)
     }
@@ -216,11 +214,11 @@ impl<'a> Nginx<'a> {
     /// Generates the `server` block for TLS clients that send no known host name. A client that connects to an IP address sends
     /// none, so it gets the certificate of the first such site. Its `Host` header then selects the site.
     fn default_https(&self) -> String {
-        let listen = format!("{LISTEN_HTTPS} {}", self.default_server());
+        let listen = self.listen(Listener::DefaultHttps);
         let Some(host) = self.hosts.iter().find(|host| host.name.parse::<Ipv4Addr>().is_ok() && host.https.tls.is_some()) else {
             return reject_https(&listen);
         };
-        let body = format!("{listen};\nssl_certificate {0}.crt;\nssl_certificate_key {0}.crt.key;\nreturn 404;\n", host.file());
+        let body = format!("{listen}ssl_certificate {0}.crt;\nssl_certificate_key {0}.crt.key;\nreturn 404;\n", host.file());
         format!("\n{}", block("server", &body))
     }
 
@@ -279,10 +277,9 @@ impl<'a> Nginx<'a> {
             challenge.unwrap_or_default()
         );
         let server = |listen: &str, body: &str| format!("\n{}", block("server", &format!("{listen}{head}{body}")));
-        let https = |owner: &Host<'_>| {
-            format!("{LISTEN_HTTPS};\nssl_certificate {0}.crt;\nssl_certificate_key {0}.crt.key;\n", owner.file())
-        };
-        let (plain, limits) = (format!("listen {}{};\n", self.port, if self.plain_http2 { " http2" } else { "" }), host.limits());
+        let (plain, secure, limits) = (self.listen(Listener::Http), self.listen(Listener::Https), host.limits());
+        let https =
+            |owner: &Host<'_>| format!("{secure}ssl_certificate {0}.crt;\nssl_certificate_key {0}.crt.key;\n", owner.file());
         let enclosing = Enclosing { trust: inherited, logs: &self.logs(), uses_table: self.uses_table };
         let body = limits + &location::all(host, trust, &enclosing);
         if host.https.tls.is_some() {
@@ -304,7 +301,7 @@ impl<'a> Nginx<'a> {
             Some(wildcard) if host.name.split_once('.').is_some_and(|(_, parent)| parent == &wildcard.name[2..]) => {
                 server(&(plain + &https(wildcard)), &body)
             }
-            Some(_) => server(&plain, &body) + &reject_https(&format!("{LISTEN_HTTPS};\nserver_name {}", host.name)),
+            Some(_) => server(&plain, &body) + &reject_https(&format!("{secure}server_name {};\n", host.name)),
             None => server(&plain, &body),
         }
     }
@@ -406,7 +403,7 @@ fn block(head: &str, body: &str) -> String {
 /// Generates a `server` block that rejects TLS handshakes. A client that reuses another site's connection gets status 421, which
 /// makes it open a new one.
 fn reject_https(listen: &str) -> String {
-    format!("\n{}", block("server", &format!("{listen};\nssl_reject_handshake on;\nreturn 421;\n")))
+    format!("\n{}", block("server", &format!("{listen}ssl_reject_handshake on;\nreturn 421;\n")))
 }
 
 /// Generates a redirect with status 308, which preserves the method and the body. GET and HEAD get 301, which old clients also

@@ -19,7 +19,7 @@ fn https_servers(hosts: &[(&str, bool)]) -> Vec<String> {
     let summary = |server: &str| {
         Some(format!("{} {}", value(server, "server_name ")?, value(server, "ssl_certificate ").unwrap_or("refused".to_owned())))
     };
-    text.split("\nserver {").filter(|server| server.contains(LISTEN_HTTPS)).filter_map(summary).collect()
+    text.split("\nserver {").filter(|server| server.contains("listen 443 ssl")).filter_map(summary).collect()
 }
 
 #[test]

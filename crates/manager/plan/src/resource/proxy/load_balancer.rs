@@ -81,10 +81,11 @@ pub fn expand(resolver: &Resolver<'_>, record: &Record, spec: &Lb) -> Expansion 
 }
 
 fn config_dir(state: &ClusterState, spec: &Lb, https: Https<'_>, pool: &[Member]) -> ConfigDir {
+    let ipv6 = state.cluster.as_ref().is_some_and(|cluster| cluster.public_ipv6);
     if spec.engine == Engine::Haproxy {
-        haproxy::config_dir(spec, https, pool, state.cluster.as_ref().is_some_and(|cluster| cluster.public_ipv6))
+        haproxy::config_dir(spec, https, pool, ipv6)
     } else {
-        nginx::balancer::config_dir(spec, https, pool)
+        nginx::balancer::config_dir(spec, https, pool, ipv6)
     }
 }
 

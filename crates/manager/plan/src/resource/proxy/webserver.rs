@@ -63,7 +63,8 @@ fn nginx<'a, 's: 'a>(resolver: &Resolver<'s>, spec: &'a Webserver) -> Nginx<'a> 
         routes: site.destinations().map(route).collect(),
         authenticators: site.auth_services().map(authenticator).collect(),
     };
-    Nginx::for_webserver(spec, spec.sites.iter().map(host).collect())
+    let ipv6 = resolver.cluster_state().cluster.as_ref().is_some_and(|cluster| cluster.public_ipv6);
+    Nginx::for_webserver(spec, spec.sites.iter().map(host).collect(), ipv6)
 }
 
 #[cfg(test)]
