@@ -1,6 +1,7 @@
 //! The inputs that Nginx and HAProxy share: the resolved addresses of backends, and the certificates of host names.
 
-use api::{Name, resource::Tls, spec::PublishedPort};
+use api::{Name, network::ipv6::STAND_INS, resource::Tls, spec::PublishedPort};
+use ipnet::IpNet;
 use sha2::{Digest as _, Sha256};
 use std::net::SocketAddrV4;
 
@@ -103,8 +104,36 @@ pub(crate) fn ca_file(certificates: &str) -> String {
     format!("ca-{}.crt", hex::encode(&Sha256::digest(certificates)[..16]))
 }
 
+/// Returns the ranges without [`STAND_INS`]. Any IPv6 client can have a stand-in, so no list may admit or trust one.
+pub(crate) fn without_stand_ins(ranges: &[IpNet]) -> Vec<IpNet> {
+    let (stand_ins, mut rest) = (IpNet::V4(STAND_INS), Vec::new());
+    for range in ranges.iter().filter(|range| !stand_ins.contains(*range)) {
+        if range.contains(&stand_ins) {
+            let parts = range.subnets(STAND_INS.prefix_len()).into_iter().flatten();
+            rest.extend(IpNet::aggregate(&parts.filter(|part| *part != stand_ins).collect::<Vec<IpNet>>()));
+        } else {
+            rest.push(*range);
+        }
+    }
+    rest
+}
+
 /// Returns the `:PORT` suffix for redirects to HTTPS, or an empty string if port 443 is published as 443 or not at all.
 pub(crate) fn https_port_suffix(publish: &[PublishedPort]) -> String {
     let port = publish.iter().filter(|port| port.container == 443).map(|port| port.host).min_by_key(|port| *port != 443);
     port.filter(|port| *port != 443).map(|port| format!(":{port}")).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_stand_ins_leave_a_list() {
+        let ranges = |text: &str| text.split(' ').map(|range| range.parse().unwrap()).collect::<Vec<IpNet>>();
+        assert_eq!(
+            without_stand_ins(&ranges("192.0.2.0/24 248.1.0.0/16 240.0.0.0/4 ::/0")),
+            ranges("192.0.2.0/24 240.0.0.0/5 249.0.0.0/8 250.0.0.0/7 252.0.0.0/6 ::/0")
+        );
+    }
 }

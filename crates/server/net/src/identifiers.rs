@@ -1,6 +1,6 @@
 //! The protocol number, marks, names and addresses that identify Roost's objects in the kernel.
 
-use ipnet::Ipv4Net;
+pub use model::network::ipv6::STAND_INS;
 use std::{ffi::CStr, net::Ipv4Addr};
 
 /// The value of `rtm_protocol` and `FRA_PROTOCOL` that marks a route or policy rule as Roost's. It is "R" in ASCII, and
@@ -31,9 +31,6 @@ pub const RELAY_LINK: &str = "roost-v6";
 pub const RELAY_PROCESS: &CStr = c"roost-ipv6";
 /// The TCP port at a server's gateway address on which its IPv6 relay accepts connections from those of other servers.
 pub const RELAY_PORT: u16 = 7450;
-/// The IPv4 addresses that stand in for IPv6 clients. The range is reserved (RFC 1112, section 4) and not private, so that no
-/// program mistakes such a client for a neighbour.
-pub const STAND_INS: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(248, 0, 0, 0), 8);
 
 /// Derives the MAC address of a bridge or pod from its IPv4 address. A bridge needs a fixed MAC address: its default would change
 /// as pods come and go, and pods would keep sending to the old one for a while. For pods, deriving it lets the anti-spoofing

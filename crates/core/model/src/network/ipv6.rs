@@ -18,6 +18,9 @@ pub const MIN_IPV6_MTU: u32 = 1280;
 pub const TRANSIT: Prefix = Prefix(Ipv6Net::new_assert(Ipv6Addr::new(0xfd52, 0x6f6f, 0x7374, 0, 0, 0, 0, 0), MAX_PREFIX_LEN));
 /// Link-local addresses that Roost assigns. An interface needs one to solicit neighbours for packets that it forwards.
 pub const LINK_LOCAL: Prefix = Prefix(Ipv6Net::new_assert(Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0x5253, 0, 0), MAX_PREFIX_LEN));
+/// The IPv4 addresses that stand in for IPv6 clients. The range is reserved (RFC 1112, section 4) and not private, so that no
+/// program mistakes such a client for a neighbour.
+pub const STAND_INS: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(248, 0, 0, 0), 8);
 
 /// The cluster's setting for clients that connect over IPv6.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -1,5 +1,6 @@
 //! Generates HAProxy's HTTP rules: trusted proxies, the redirect to HTTPS, headers and prefix stripping.
 
+use crate::proxy::without_stand_ins;
 use api::resource::{
     Lb,
     frontend::proxy::{HeaderRules, HttpOptions, canonical},
@@ -15,7 +16,7 @@ const FORGEABLE: [&str; 7] =
 /// Returns the name and content of the file that lists the trusted proxy ranges. The name contains a hash of the ranges, because
 /// the control script reloads HAProxy only when a line of the main configuration changes.
 pub fn trusted_file(options: &HttpOptions) -> Option<(String, String)> {
-    let text: String = options.trusted_proxies.iter().map(|range| format!("{}\n", range.trunc())).collect();
+    let text: String = without_stand_ins(&options.trusted_proxies).iter().map(|range| format!("{}\n", range.trunc())).collect();
     (!text.is_empty()).then(|| (format!("trusted-{:016x}.lst", fingerprint(text.as_bytes())), text))
 }
 

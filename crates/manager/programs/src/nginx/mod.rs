@@ -201,7 +201,7 @@ impl<'a> Nginx<'a> {
     }
 
     fn balancer_list(&self) -> Option<AddressList> {
-        AddressList::new("$realip_remote_addr", self.balancers)
+        AddressList::admitting("$realip_remote_addr", self.balancers)
     }
 
     /// Generates the directives that take the visitor's address from the PROXY protocol, and close the connection of any other sender.

@@ -87,6 +87,15 @@ fn the_location_for_assets_repeats_the_address_checks() {
 }
 
 #[test]
+fn a_site_with_a_list_refuses_stand_ins() {
+    let with = |visitors| with_site(serde_json::json!({"backend": "job:web", "visitors": visitors}), false);
+    assert!(with(serde_json::json!({"deny": ["2001:db8::/32"]})).contains(" 248.0.0.0/8 1;"));
+    let all = with(serde_json::json!({"allow": ["0.0.0.0/0"]}));
+    assert!(all.contains(" 249.0.0.0/8 1;") && !all.contains(" 0.0.0.0/0") && !all.contains(" 248."), "{all}");
+    assert!(with(serde_json::json!({"allow": ["248.0.0.0/8"]})).contains("return 403;"));
+}
+
+#[test]
 fn an_open_path_takes_no_identity_from_the_client() {
     let site = serde_json::json!({"backend": "job:web", "paths": {"/open": "job:web"},
         "visitors": {"forward_auth": "job:sso/check", "forward_auth_headers": ["X-Who", "Authorization"]},

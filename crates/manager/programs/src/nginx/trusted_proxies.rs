@@ -2,6 +2,7 @@
 //! them.
 
 use super::{fingerprint, permanent_redirect};
+use crate::proxy::without_stand_ins;
 use ipnet::IpNet;
 
 /// A set of trusted proxies. Each set has its own Nginx variables, whose names contain a hash of its ranges.
@@ -14,7 +15,7 @@ pub struct TrustedProxies {
 impl TrustedProxies {
     /// Creates the union of several lists of address ranges.
     pub fn from_lists(lists: &[&[IpNet]]) -> Self {
-        let ranges = IpNet::aggregate(&lists.concat());
+        let ranges = IpNet::aggregate(&without_stand_ins(&lists.concat()));
         let text: String = ranges.iter().map(|range| format!("{range} ")).collect();
         Self { id: format!("{:016x}", fingerprint(text.as_bytes())), ranges }
     }

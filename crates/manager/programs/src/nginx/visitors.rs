@@ -1,7 +1,11 @@
 //! Generates the directives for lists of addresses, maintenance, compression and sticky sessions.
 
 use super::{Host, block, fingerprint};
-use api::resource::{frontend::visitors::VisitorOptions, webserver::EXACT};
+use crate::proxy::without_stand_ins;
+use api::{
+    network::ipv6::STAND_INS,
+    resource::{frontend::visitors::VisitorOptions, webserver::EXACT},
+};
 use ipnet::IpNet;
 use std::collections::BTreeSet;
 
@@ -13,6 +17,8 @@ pub const COMPRESS: &str = "gzip on;\ngzip_proxied any;\ngzip_vary on;\ngzip_min
     application/wasm image/svg+xml font/ttf font/otf;\n";
 const DEFAULT_PAGE: &str = "<!doctype html>\n<title>Down for maintenance</title>\n<h1>Down for maintenance</h1>\n\
     <p>This site will be back soon.</p>\n";
+/// The variable that holds the visitor's address.
+const VISITOR: &str = "$remote_addr";
 const DEFAULT_COOKIE: &str = "roost_sticky";
 /// The variables of a sticky session without Lua, in which the cookie is a random key for Nginx's consistent hash.
 const STICKY_KEYS: &str = "map $sticky_id $sticky_key {\n    default $sticky_id;\n    '' $request_id;\n}\nmap $sticky_id $sticky_fresh {\n    '' $request_id;\n}\n";
@@ -27,15 +33,27 @@ pub struct AddressList {
 }
 
 impl AddressList {
-    /// Creates the list against which the address in the variable `source` is tested. Returns `None` without ranges.
-    pub fn new(source: &str, ranges: &[IpNet]) -> Option<Self> {
+    /// Creates the list against which the address in the variable `source` is tested.
+    fn new(source: &str, ranges: &[IpNet]) -> Self {
         let body: String = IpNet::aggregate(&ranges.to_vec()).iter().map(|range| format!("{range} 1;\n")).collect();
         let variable = format!("$listed_{:032x}", fingerprint(format!("{source} {body}").as_bytes()));
-        (!body.is_empty()).then(|| Self { definition: block(&format!("geo {source} {variable}"), &body), variable })
+        Self { definition: block(&format!("geo {source} {variable}"), &body), variable }
     }
 
-    fn of_visitors(ranges: Option<&[IpNet]>) -> Option<Self> {
-        Self::new("$remote_addr", ranges?)
+    /// Creates a list of the only addresses that are served, which never has a stand-in. Returns `None` without ranges.
+    pub fn admitting(source: &str, ranges: &[IpNet]) -> Option<Self> {
+        (!ranges.is_empty()).then(|| Self::new(source, &without_stand_ins(ranges)))
+    }
+
+    fn allowed(visitors: &VisitorOptions) -> Option<Self> {
+        Self::admitting(VISITOR, visitors.allow.as_deref()?)
+    }
+
+    /// Returns the list of denied visitors. It has all stand-ins, because each of them may hide a denied address.
+    fn denied(visitors: &VisitorOptions) -> Option<Self> {
+        let mut ranges = visitors.deny.clone().filter(|ranges| !ranges.is_empty())?;
+        ranges.push(IpNet::V4(STAND_INS));
+        Some(Self::new(VISITOR, &ranges))
     }
 }
 
@@ -48,8 +66,8 @@ pub fn maintenance_page(visitors: &VisitorOptions) -> Option<(String, String)> {
 /// Generates the directives that refuse addresses. A nested location inherits none of them. They act before a redirect or an error of
 /// the route, and after the `server` block has answered an ACME challenge.
 pub fn address_checks(visitors: &VisitorOptions) -> String {
-    let denied = AddressList::of_visitors(visitors.deny.as_deref()).map(|list| format!("if ({})", list.variable));
-    let others = AddressList::of_visitors(visitors.allow.as_deref()).map(|list| format!("if ({} = '')", list.variable));
+    let denied = AddressList::denied(visitors).map(|list| format!("if ({})", list.variable));
+    let others = AddressList::allowed(visitors).map(|list| format!("if ({} = '')", list.variable));
     denied.into_iter().chain(others).map(|condition| block(&condition, "return 403;\n")).collect()
 }
 
@@ -102,7 +120,7 @@ pub fn definitions(hosts: &[Host<'_>]) -> String {
     for host in hosts {
         for (path, _) in &host.routes {
             let visitors = host.visitors(path);
-            let lists = [visitors.allow.as_deref(), visitors.deny.as_deref()].into_iter().filter_map(AddressList::of_visitors);
+            let lists = AddressList::allowed(&visitors).into_iter().chain(AddressList::denied(&visitors));
             all.extend(lists.map(|list| list.definition));
             all.extend(Sticky::new(host, path, &visitors).into_iter().flat_map(|sticky| sticky.definitions));
         }
