@@ -248,7 +248,7 @@ mod tests {
             ("haproxy", "da79c19e0fba"),
             ("keepalived", "5738e21d317b"),
             ("mariadb", "5a80206bdf39"),
-            ("nginx", "f04410ee3abe"),
+            ("nginx", "1822b8f9744b"),
             ("postgresql", "efb6dd953031"),
         ] {
             let images = catalogue.get(app).unwrap().packages.as_ref().unwrap().images(app);

@@ -80,7 +80,7 @@ pub fn field(owner: &str, field: Field) -> Option<Field> {
         ("Acme" | "Channel", "ca")
         | ("ConsulAccess", "authority")
         | ("ProxyOptions", "backend_ca")
-        | ("VisitorOptions", "maintenance_page")
+        | ("VisitorOptions", "forward_auth_ca" | "maintenance_page")
         | ("Backup", "known_hosts") => Shape::Optional(Box::new(loadable(Encoding::Text))),
         _ => field.shape.clone(),
     };

@@ -106,11 +106,16 @@ impl HttpArgs {
         if let Some(known) = self.authorities.get() {
             return Ok(Arc::clone(known));
         }
-        let text = crate::command::certificates::read_pem(file)?;
-        let all = pem_certificates(&text).filter(|all| all.iter().all(|one| wire::certificates::site::expiry(one).is_some()));
-        let all = all.ok_or_else(|| Error::usage(format!("{file} has no certificate in PEM form, or a damaged one")))?;
-        Ok(Arc::clone(self.authorities.get_or_init(|| all.concat().into())))
+        let text = read_ca_file(file)?;
+        Ok(Arc::clone(self.authorities.get_or_init(|| text.into())))
     }
+}
+
+/// Returns the certificates in a file of CAs as PEM, without anything else that the file has.
+pub fn read_ca_file(file: &str) -> Result<String> {
+    let text = crate::command::certificates::read_pem(file)?;
+    let all = pem_certificates(&text).filter(|all| all.iter().all(|one| wire::certificates::site::expiry(one).is_some()));
+    all.map(|all| all.concat()).ok_or_else(|| Error::usage(format!("{file} has no certificate in PEM form, or a damaged one")))
 }
 
 fn given(flag: &Option<String>) -> Option<&str> {

@@ -44,6 +44,10 @@ pub fn check_loadable(host: &str, site: &Site, known: Option<&Site>) -> Result<(
             return refuse("the backend CA must have only intact PEM certificates, in lines of 64 characters");
         }
     }
+    let is_stored = |ca: &str| known.is_some_and(|known| known.all_visitors().any(|own| own.auth_ca() == Some(ca)));
+    if site.all_visitors().filter_map(|own| own.auth_ca()).any(|ca| !is_stored(ca) && !has_only_certificates(ca)) {
+        return refuse("the CA of an authentication service must have only intact PEM certificates, in lines of 64 characters");
+    }
     Ok(())
 }
 
@@ -102,6 +106,8 @@ mod tests {
         let ca = |text: &str| json!({"http": {"backend_ca": text}});
         let (good, _) = wire::certificates::site::self_signed("a.example").unwrap();
         assert!(passes(ca(&good)));
+        let auth_ca = |text: &str| json!({"visitors": {"forward_auth_ca": text}});
+        assert!(passes(auth_ca(&good)) && passes(auth_ca("off")) && !passes(auth_ca(&format!("{good}text\n"))));
         for label in ["CERTIFICATE", "X509 CRL"] {
             assert!(!passes(ca(&format!("{good}-----BEGIN {label}-----\nAAAA\n-----END {label}-----\n"))), "{label}");
         }

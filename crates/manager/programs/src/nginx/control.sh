@@ -24,6 +24,16 @@ choose_sites() {
     mv /dev/shm/routes.sites.$$ /dev/shm/routes.sites
 }
 
+# Writes the directives that verify an authentication service with the public CAs. If the image has none, they refuse the service's
+# requests, so that Nginx still loads the other sites.
+choose_authorities() {
+    [ ! -f /dev/shm/routes.authorities ] || return 0
+    bundle=/etc/ssl/certs/ca-certificates.crt
+    verify="proxy_ssl_verify on; proxy_ssl_verify_depth 10; proxy_ssl_trusted_certificate $bundle;"
+    if [ -s $bundle ]; then echo "$verify"; else echo 'return 503;'; fi > /dev/shm/routes.authorities.$$
+    mv /dev/shm/routes.authorities.$$ /dev/shm/routes.authorities
+}
+
 # Creates the link through which Nginx finds its IPv6 listeners. They would keep it from starting on a kernel without IPv6.
 link_ipv6() {
     [ ! -e /proc/net/if_inet6 ] || ln -sn /etc/roost /dev/shm/ipv6 2> /dev/null || [ -L /dev/shm/ipv6 ]
@@ -127,6 +137,7 @@ start)
         while sleep 10; do limit_responses; done < /dev/null &
     fi
     choose_sites
+    choose_authorities
     link_ipv6
     config_checksum > /dev/shm/front.checksum
     exec nginx -c /etc/roost/nginx.conf -g "daemon off; $(load_modules)"
@@ -137,6 +148,7 @@ check)
     (umask 077 && mkdir -p "$trial")
     tar -xmf - -C "$trial"
     choose_sites
+    choose_authorities
     # The link leads to the present listeners instead of those on trial.
     [ ! -e /proc/net/if_inet6 ] || sed -i "s,^ *include /dev/shm/ipv6[*]/,include ," "$trial"/*.conf
     nginx -t -q -e /dev/null -c "$trial/nginx.conf" -g "$(load_modules)" || exit 78
@@ -144,6 +156,7 @@ check)
 apply)
     await_workers
     choose_sites
+    choose_authorities
     link_ipv6
     checksum=$(config_checksum)
     if [ "$checksum" != "$(cat /dev/shm/front.checksum 2> /dev/null)" ]; then

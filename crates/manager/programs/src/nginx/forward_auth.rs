@@ -8,18 +8,18 @@ use super::{
     headers::{self, Module},
     table::TableRoute,
     trusted_proxies::TrustedProxies,
-    upstream::Upstream,
+    upstream::{PUBLIC_CAS, Upstream},
 };
 use crate::proxy::{Member, Role};
 use api::resource::{
-    Site,
+    Backend, Site,
     frontend::{
         forward_auth::{AuthService, IDENTITY_HEADERS, UrlPart, sign_in_parts},
         proxy::{HeaderRules, HttpOptions, canonical, set_rule},
         visitors::VisitorOptions,
     },
 };
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 /// The variable that holds the service's `Set-Cookie` header, with which it renews a session.
 pub const COOKIE_VARIABLE: &str = "$auth_cookie";
@@ -33,26 +33,46 @@ pub struct Authenticator {
     /// The internal location that asks the service. No path of a site can contain `@`.
     pub(super) location: String,
     pub(super) pool: Pool,
+    /// The settings with which the service's certificate is verified.
+    pub(super) options: HttpOptions,
     /// The path and the query of requests to the service.
     uri: String,
 }
 
 impl Authenticator {
-    /// Creates the authenticator. Its members get no versions, because those belong to the request that the service is asked about.
-    pub fn new(service: &AuthService, members: Vec<Member>, follows_instances: bool) -> Self {
-        let active = members.into_iter().filter(|member| member.role != Role::Former);
-        let members = active.map(|member| Member { trial: None, version: None, ..member }).collect();
-        Self {
-            location: location(service),
-            pool: Pool { members, scheme: service.backend.scheme, path: None, follows_instances },
-            uri: format!("{}{}", service.backend.path.as_deref().unwrap_or("/"), service.query),
+    /// Returns the authenticators of a site and of its paths. `resolve` returns a backend's members, and whether they follow instances.
+    ///
+    /// The members get no versions, because those belong to the request that the service is asked about.
+    pub fn of_site(site: &Site, resolve: &dyn Fn(&Backend) -> (Vec<Member>, bool)) -> Vec<Self> {
+        let mut all: Vec<Self> = Vec::new();
+        for path in site.routes().map(|(path, _)| path).chain([""]) {
+            let visitors = site.visitors_of(path);
+            let Some(service) = visitors.auth_service() else { continue };
+            let name = location(&service, &visitors);
+            if all.iter().any(|known| known.location == name) {
+                continue;
+            }
+            let (members, follows_instances) = resolve(&service.backend);
+            let active = members.into_iter().filter(|member| member.role != Role::Former);
+            let members = active.map(|member| Member { trial: None, version: None, ..member }).collect();
+            let ca = if visitors.forward_auth_ca.is_some() { visitors.auth_ca() } else { Some(PUBLIC_CAS) };
+            all.push(Self {
+                location: name,
+                pool: Pool { members, scheme: service.backend.scheme, path: None, follows_instances },
+                options: HttpOptions {
+                    backend_ca: ca.map(Arc::from),
+                    backend_name: visitors.forward_auth_name.clone(),
+                    ..HttpOptions::default()
+                },
+                uri: format!("{}{}", service.backend.path.as_deref().unwrap_or("/"), service.query),
+            });
         }
+        all
     }
 
     /// Generates the internal location.
     fn block(&self, host: &Host<'_>, trust: &TrustedProxies, uses_table: bool) -> String {
-        let options = host.options(&self.location);
-        let upstream = Upstream::new(&self.pool, &options, host.name);
+        let upstream = Upstream::new(&self.pool, &self.options, host.name);
         let pass = if uses_table && self.pool.follows_instances {
             upstream.pass(&TableRoute::new(host, &self.location, &self.pool).name, &self.uri)
         } else if self.pool.members.is_empty() {
@@ -90,8 +110,10 @@ impl Authenticator {
     }
 }
 
-fn location(service: &AuthService) -> String {
-    format!("/@auth-{:032x}", fingerprint(service.to_string().as_bytes()))
+/// Returns the internal location of a service. Paths that verify the service differently do not share one.
+fn location(service: &AuthService, visitors: &VisitorOptions) -> String {
+    let [name, ca] = [&visitors.forward_auth_name, &visitors.forward_auth_ca].map(|own| own.as_deref().unwrap_or_default());
+    format!("/@auth-{:032x}", fingerprint(format!("{service} {name} {ca}").as_bytes()))
 }
 
 /// Removes the headers in which a client could claim an identity. That holds on all paths of the site, since an open path may lead to
@@ -127,7 +149,7 @@ pub struct Check<'a> {
 
 impl<'a> Check<'a> {
     pub fn new(visitors: &'a VisitorOptions) -> Option<Self> {
-        Some(Self { location: location(&visitors.auth_service()?), visitors })
+        Some(Self { location: location(&visitors.auth_service()?, visitors), visitors })
     }
 
     fn refusal_name(&self) -> String {

@@ -143,8 +143,9 @@ impl<'a> Nginx<'a> {
                 .for_each(|users| dir.add_shared_secret(&format!("{}.users", host.file()), users));
         }
         let options = self.hosts.iter().filter_map(|host| host.site).flat_map(|site| site.path_http.values().chain([&site.http]));
-        let authorities: BTreeSet<_> = options.filter_map(|options| options.backend_ca.clone()).collect();
-        authorities.into_iter().for_each(|ca| dir.add_text(&ca_file(&ca), ca));
+        let services = self.hosts.iter().flat_map(|host| &host.authenticators).map(|service| &service.options);
+        let authorities: BTreeSet<_> = options.chain(services).filter_map(|options| options.backend_ca.clone()).collect();
+        authorities.into_iter().filter(|ca| **ca != *upstream::PUBLIC_CAS).for_each(|ca| dir.add_text(&ca_file(&ca), ca));
         let routes = self.hosts.iter().flat_map(|host| host.routes.iter().map(move |(path, _)| host.visitors(path)));
         let pages: BTreeSet<_> = routes.filter_map(|own| visitors::maintenance_page(&own)).collect();
         pages.into_iter().for_each(|(name, page)| dir.add_text(&name, page));
@@ -313,8 +314,8 @@ impl Host<'_> {
     }
 
     fn options(&self, path: &str) -> HttpOptions {
-        if self.is_authenticator(path) {
-            return HttpOptions::default();
+        if let Some(service) = self.authenticators.iter().find(|own| own.location == path) {
+            return service.options.clone();
         }
         let mut options = self.site.map(|site| site.options(path)).unwrap_or_default();
         if let Some(site) = self.site.filter(|_| !self.authenticators.is_empty()) {

@@ -75,7 +75,7 @@ fn with_site(site: serde_json::Value, uses_table: bool) -> String {
         https: Https::default(),
         site: Some(&site),
         routes: site.routes().map(route).collect(),
-        authenticators: site.auth_services().map(|service| Authenticator::new(&service, members(), true)).collect(),
+        authenticators: Authenticator::of_site(&site, &|_| (members(), true)),
     };
     Nginx { port: 80, uses_table, hosts: vec![host], ..Nginx::default() }.sites()
 }
@@ -106,5 +106,14 @@ fn an_open_path_takes_no_identity_from_the_client() {
         assert!(closed.contains("auth_request /@auth-") && closed.contains("Authorization '';"), "{closed}");
         assert!(["X_Who '';", "Remote-User '';"].iter().all(|line| open.contains(*line)), "{open}");
         assert!(!open.contains("auth_request") && !open.contains("Authorization"), "{open}");
+    }
+}
+
+#[test]
+fn an_authentication_service_is_verified_unless_that_is_turned_off() {
+    for (ca, expected) in [(None, [true, false]), (Some("own"), [false, true]), (Some("off"), [false, false])] {
+        let visitors = serde_json::json!({"forward_auth": "https://sso.example:443/check", "forward_auth_ca": ca});
+        let text = with_site(serde_json::json!({"backend": "job:web", "visitors": visitors}), true);
+        assert_eq!(["routes.authorities;", "proxy_ssl_verify on;"].map(|part| text.contains(part)), expected, "{text}");
     }
 }

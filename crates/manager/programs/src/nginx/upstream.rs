@@ -21,6 +21,10 @@ pub const COUNTER_FORMAT: &str = "log_format counter '';\n";
 pub const KEEP_ALIVE: &str = "keepalive 128;\nkeepalive_timeout 1s;\n";
 /// The maximum number of intermediate certificates in a backend's chain. Nginx's default is one.
 const CHAIN_DEPTH_MAX: u8 = 10;
+/// The value of [`HttpOptions::backend_ca`] that stands for the public CAs of the image. Validation keeps users from giving it.
+pub const PUBLIC_CAS: &str = "public";
+/// The directive that verifies a backend with those CAs. In an image without them, `control.sh` makes it refuse each request.
+const INCLUDE_PUBLIC_CAS: &str = "include /dev/shm/routes.authorities;\n";
 
 /// A variable that is not empty if a request counts, and the `map` block that defines it unless it is one of Nginx's own.
 type Condition = (String, Option<String>);
@@ -169,11 +173,13 @@ impl<'a> Upstream<'a> {
         if let Some(name) = self.options.server_name(dns_name, Some(self.host)) {
             lines.extend(["server_name on".to_owned(), format!("name {name}")]);
         }
-        if let Some(ca) = &self.options.backend_ca {
+        let ca = self.options.backend_ca.as_deref();
+        if let Some(ca) = ca.filter(|ca| *ca != PUBLIC_CAS) {
             lines.extend(["verify on".to_owned(), format!("verify_depth {CHAIN_DEPTH_MAX}")]);
             lines.push(format!("trusted_certificate {}", ca_file(ca)));
         }
-        lines.iter().map(|line| format!("{}_ssl_{line};\n", self.module().directive_prefix())).collect()
+        let text: String = lines.iter().map(|line| format!("{}_ssl_{line};\n", self.module().directive_prefix())).collect();
+        text + if ca == Some(PUBLIC_CAS) { INCLUDE_PUBLIC_CAS } else { "" }
     }
 
     /// Generates the body of the local `server` block that relays requests to this backend, if the backend needs one.

@@ -34,7 +34,7 @@ const VALUE_MAX: usize = 2_000;
 /// The maximum number of dollar signs in a header value. Each takes nine bytes after escaping for Nginx.
 const DOLLARS_MAX: usize = 10;
 /// The largest CA file in bytes. The bundle of all public CAs has about 230 kB.
-const CA_MAX: usize = 512 * 1_024;
+pub(super) const CA_MAX: usize = 512 * 1_024;
 /// Headers that frame a message or control its connection.
 pub(super) const FRAMING: [&str; 7] =
     ["connection", "content-length", "keep-alive", "te", "trailer", "transfer-encoding", "upgrade"];
@@ -240,7 +240,7 @@ pub fn pem_certificates(text: &str) -> Option<Vec<String>> {
 }
 
 /// Whether the text is a DNS name. SNI does not allow IP addresses, and Nginx cannot verify them.
-fn is_server_name(name: &str) -> bool {
+pub(super) fn is_server_name(name: &str) -> bool {
     const DNS_NAME_MAX: usize = 253;
     name.len() <= DNS_NAME_MAX && name.split('.').all(is_token) && name.parse::<IpAddr>().is_err()
 }

@@ -13,7 +13,7 @@ impl VisitorChange {
         for option in &self.reset {
             options.assign(option, None)?;
             if option == "forward_auth" {
-                (options.forward_auth_sign_in, options.forward_auth_headers) = (None, None);
+                options.clear_auth_service();
             }
         }
         *options = self.set.or(options.clone());
@@ -28,7 +28,12 @@ impl VisitorChange {
 impl Site {
     /// Returns the options for visitors that commands and files have given a path or its host name.
     fn own_visitors(&self, path: &str) -> VisitorOptions {
-        self.path_visitors.get(path).cloned().unwrap_or_default().or(self.visitors.clone())
+        let (own, mut inherited) = (self.path_visitors.get(path).cloned().unwrap_or_default(), self.visitors.clone());
+        // The TLS options describe one service.
+        if own.forward_auth.is_some() && own.forward_auth != inherited.forward_auth {
+            (inherited.forward_auth_ca, inherited.forward_auth_name) = (None, None);
+        }
+        own.or(inherited)
     }
 
     /// Returns the effective options for the visitors of a path. The empty path stands for the whole site.
@@ -54,9 +59,12 @@ impl Site {
         if self.require_sign_in && self.auth_services().next().is_some() {
             out.push("--require-sign-in cannot be combined with an authentication service".to_owned());
         }
-        let has_details = |own: &VisitorOptions| own.forward_auth_sign_in.is_some() || own.forward_auth_headers.is_some();
+        let has_details = |own: &VisitorOptions| {
+            own.forward_auth_headers.is_some()
+                || [&own.forward_auth_sign_in, &own.forward_auth_ca, &own.forward_auth_name].into_iter().any(Option::is_some)
+        };
         if self.all_visitors().any(has_details) && self.all_visitors().all(|own| own.forward_auth.is_none()) {
-            out.push("a sign-in page and its headers need an authentication service: add --forward-auth".to_owned());
+            out.push("a sign-in page, headers and TLS options need an authentication service: add --forward-auth".to_owned());
         }
         // Either restriction would silently replace the other.
         for (path, annotated) in &self.ingress_visitors {
@@ -107,12 +115,22 @@ mod tests {
     }
 
     #[test]
+    fn another_service_does_not_inherit_the_lack_of_verification() {
+        let mut own = site(json!({"backend": "a:1", "paths": {"/same": "a:1", "/other": "a:1"}}));
+        change(&mut own, "", &[("forward_auth", "https://sso:443/check"), ("forward_auth_ca", OFF)]);
+        change(&mut own, "/other", &[("forward_auth", "https://sso.example.org:443/check")]);
+        assert_eq!(["/same", "/other"].map(|path| own.visitors_of(path).forward_auth_ca), [Some(OFF.to_owned()), None]);
+    }
+
+    #[test]
     fn options_that_cannot_work_are_refused() {
         for (value, says) in [
             (json!({"visitors": {"forward_auth": "sso:80"}}), "with a path"),
             (json!({"visitors": {"forward_auth": "sso:80/a"}, "require_sign_in": true}), "cannot be combined"),
             (json!({"visitors": {"forward_auth": "sso:80/a", "forward_auth_headers": ["Content_Length"]}}), "cannot be taken"),
             (json!({"visitors": {"forward_auth_sign_in": "/start"}}), "add --forward-auth"),
+            (json!({"visitors": {"forward_auth": "https://sso:443/a", "forward_auth_ca": "text"}}), "PEM certificates"),
+            (json!({"visitors": {"forward_auth": "https://sso:443/a", "forward_auth_name": "a;b"}}), "not a TLS server name"),
             (json!({"visitors": {"sticky_cookie": "a;b"}}), "not a cookie name"),
             (json!({"path_visitors": {"/a": {"compress": true}}}), "no backend"),
             (json!({"visitors": {"allow": []}, "ingress_visitors": {"": {"allow": ["192.0.2.0/24"]}}}), "remove one"),

@@ -2,7 +2,7 @@
 
 use super::{
     forward_auth::{AuthService, IDENTITY_HEADERS, sign_in_parts},
-    proxy::{FRAMING, canonical, is_token},
+    proxy::{CA_MAX, FRAMING, canonical, is_server_name, is_token, pem_certificates},
 };
 use crate::{Error, Result, Span, reader::content};
 use ipnet::IpNet;
@@ -47,6 +47,12 @@ pub struct VisitorOptions {
     /// The headers of the service's response that the backend gets. Default: those of Authelia, oauth2-proxy and Authentik.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub forward_auth_headers: Option<Vec<String>>,
+    /// The CA certificates that an `https://` service is verified with, PEM, or `off` for no verification. Default: the public CAs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub forward_auth_ca: Option<String>,
+    /// The name that is sent to that service and expected in its certificate. Default: its DNS name, else the host name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub forward_auth_name: Option<String>,
     /// Keeps each visitor on one instance, with a cookie.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sticky: Option<bool>,
@@ -145,6 +151,8 @@ impl VisitorOptions {
             forward_auth: self.forward_auth.or(other.forward_auth),
             forward_auth_sign_in: self.forward_auth_sign_in.or(other.forward_auth_sign_in),
             forward_auth_headers: self.forward_auth_headers.or(other.forward_auth_headers),
+            forward_auth_ca: self.forward_auth_ca.or(other.forward_auth_ca),
+            forward_auth_name: self.forward_auth_name.or(other.forward_auth_name),
             sticky: self.sticky.or(other.sticky),
             sticky_cookie: self.sticky_cookie.or(other.sticky_cookie),
             sticky_max_age: self.sticky_max_age.or(other.sticky_max_age),
@@ -154,7 +162,7 @@ impl VisitorOptions {
     }
 
     /// Returns the name of each option, with its value as a user types it.
-    pub fn texts(&self) -> [(&'static str, Option<String>); 11] {
+    pub fn texts(&self) -> [(&'static str, Option<String>); 13] {
         [
             ("compress", self.compress.map(|on| on.to_string())),
             ("allow", self.allow.as_deref().map(list_text)),
@@ -162,6 +170,8 @@ impl VisitorOptions {
             ("forward_auth", self.forward_auth.clone()),
             ("forward_auth_sign_in", self.forward_auth_sign_in.clone()),
             ("forward_auth_headers", self.forward_auth_headers.as_deref().map(list_text)),
+            ("forward_auth_ca", self.forward_auth_ca.clone()),
+            ("forward_auth_name", self.forward_auth_name.clone()),
             ("sticky", self.sticky.map(|on| on.to_string())),
             ("sticky_cookie", self.sticky_cookie.clone()),
             ("sticky_max_age", self.sticky_max_age.map(|age| format!("{}s", age.0 / 1_000))),
@@ -181,6 +191,8 @@ impl VisitorOptions {
             "forward_auth" => self.forward_auth = text.map(str::to_owned),
             "forward_auth_sign_in" => self.forward_auth_sign_in = text.map(str::to_owned),
             "forward_auth_headers" => self.forward_auth_headers = text.map(names),
+            "forward_auth_ca" => self.forward_auth_ca = text.map(str::to_owned),
+            "forward_auth_name" => self.forward_auth_name = text.map(str::to_ascii_lowercase),
             "sticky" => self.sticky = text.map(parse_switch).transpose()?,
             "sticky_cookie" => self.sticky_cookie = text.map(str::to_owned),
             "sticky_max_age" => self.sticky_max_age = text.map(str::parse::<Span>).transpose()?,
@@ -200,8 +212,34 @@ impl VisitorOptions {
             list.take_if(|ranges| ranges.is_empty());
         }
         if self.forward_auth.as_deref() == Some(OFF) {
-            (self.forward_auth, self.forward_auth_sign_in, self.forward_auth_headers) = (None, None, None);
+            self.clear_auth_service();
         }
+    }
+
+    /// Resets the authentication service and the options that describe it.
+    pub(super) fn clear_auth_service(&mut self) {
+        (self.forward_auth, self.forward_auth_sign_in, self.forward_auth_headers) = (None, None, None);
+        (self.forward_auth_ca, self.forward_auth_name) = (None, None);
+    }
+
+    /// Returns the CA certificates that the user has given for the authentication service.
+    pub fn auth_ca(&self) -> Option<&str> {
+        self.forward_auth_ca.as_deref().filter(|text| *text != OFF)
+    }
+
+    fn validate_auth_tls(&self) -> Option<String> {
+        if let Some(name) = self.forward_auth_name.as_deref().filter(|name| !is_server_name(name)) {
+            return Some(format!("{name:?} is not a TLS server name: use a DNS name from the service's certificate"));
+        }
+        let ca = self.auth_ca()?;
+        if ca.len() > CA_MAX || ca.contains("PRIVATE KEY") || pem_certificates(ca).is_none() {
+            let max = CA_MAX / 1_024;
+            return Some(format!(
+                "the CA of an authentication service is off, or up to {max} kB of PEM certificates without a key"
+            ));
+        }
+        let is_plain = self.auth_service().is_some_and(|service| !service.backend.scheme.is_tls());
+        is_plain.then(|| "--forward-auth-ca needs a service with https://: change the service, or set the CA to none".to_owned())
     }
 
     /// Returns the authentication service, unless there is none or it is not valid.
@@ -226,6 +264,7 @@ impl VisitorOptions {
                 "{url:?} is not a sign-in page: use a URL or a path, with variables such as $host and $request_uri"
             ));
         }
+        out.extend(self.validate_auth_tls());
         let headers = self.forward_auth_headers.as_deref().unwrap_or_default();
         if headers.len() > HEADERS_MAX {
             out.push(format!("at most {HEADERS_MAX} headers can be taken from an authentication service"));

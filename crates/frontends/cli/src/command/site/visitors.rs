@@ -1,8 +1,9 @@
 //! The flags of `site add` for compression, lists of addresses, authentication by a service, sticky sessions and maintenance.
 
+use crate::managed_service::http_flags::read_ca_file;
 use api::{
     Result,
-    resource::frontend::visitors::{NONE, VisitorChange},
+    resource::frontend::visitors::{NONE, OFF, VisitorChange},
 };
 use clap::Args;
 
@@ -26,6 +27,12 @@ pub struct VisitorArgs {
     /// Pass these headers of the service's response to the backend; none restores those of Authelia, oauth2-proxy and Authentik
     #[arg(long, value_name = "NAMES")]
     forward_auth_headers: Vec<String>,
+    /// Verify an https:// service with the CA certificates in this file; off verifies nothing, and none restores the public CAs
+    #[arg(long, value_name = "FILE")]
+    forward_auth_ca: Option<String>,
+    /// The name in that service's certificate; none restores the default: its DNS name, else the site's host name
+    #[arg(long, value_name = "NAME")]
+    forward_auth_name: Option<String>,
     /// Keep each visitor on one instance, with a cookie
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     sticky: Option<String>,
@@ -51,6 +58,10 @@ impl VisitorArgs {
             Some(file) if file != NONE => Some(crate::input::text(file)?),
             other => other.map(str::to_owned),
         };
+        let ca = match self.forward_auth_ca.as_deref() {
+            Some(file) if file != NONE && file != OFF => Some(read_ca_file(file)?),
+            other => other.map(str::to_owned),
+        };
         let flags = [
             ("compress", self.compress.clone()),
             ("allow", list(&self.allow)),
@@ -58,6 +69,8 @@ impl VisitorArgs {
             ("forward_auth", self.forward_auth.clone()),
             ("forward_auth_sign_in", self.forward_auth_sign_in.clone()),
             ("forward_auth_headers", list(&self.forward_auth_headers)),
+            ("forward_auth_ca", ca),
+            ("forward_auth_name", self.forward_auth_name.clone()),
             ("sticky", self.sticky.clone()),
             ("sticky_cookie", self.sticky_cookie.clone()),
             ("sticky_max_age", self.sticky_max_age.clone()),

@@ -8,7 +8,7 @@ use crate::{
 use api::{
     Result,
     object::site::{SiteChange, SiteView},
-    resource::frontend::visitors::{NONE, VisitorOptions, parse_ranges},
+    resource::frontend::visitors::{NONE, OFF, VisitorOptions, parse_ranges},
 };
 use serde_json::{Value, json};
 use web::{Field, Input, Text};
@@ -32,13 +32,15 @@ pub static PROXY_PROTOCOL: Action = Action {
 };
 
 /// The label and the help of each option, in the order of [`VisitorOptions::texts`].
-const LABELS: [(&str, &str); 11] = [
+const LABELS: [(&str, &str); 13] = [
     ("Compression", "Streams are passed on as they arrive."),
     ("Allowed addresses", "Such as 192.0.2.0/24,2001:db8::/32. All others get status 403."),
     ("Denied addresses", "These are refused even if they are allowed."),
     ("Authentication service", "A backend with a path, such as job:sso:4180/oauth2/auth."),
     ("Sign-in page", "Default: where the service redirects unknown visitors."),
     ("Headers from the service", "Default: those of Authelia, oauth2-proxy and Authentik."),
+    ("CA of the service", "PEM certificates, or off for no verification. Default: the public CAs."),
+    ("Name in the service's certificate", "Default: its DNS name, else the site's host name."),
     ("Sticky sessions", "A cookie keeps each visitor on one instance."),
     ("Name of the sticky cookie", "Default: roost_sticky."),
     ("Lifetime of the sticky cookie", "Such as 12h. Default: until the browser closes."),
@@ -46,6 +48,7 @@ const LABELS: [(&str, &str); 11] = [
     ("Maintenance page", "HTML. Default: a short notice."),
 ];
 const PAGE: &str = "maintenance_page";
+const CA: &str = "forward_auth_ca";
 
 /// Returns the options that are set, for a list of facts.
 pub fn facts(options: &VisitorOptions) -> Vec<(String, Text)> {
@@ -53,6 +56,7 @@ pub fn facts(options: &VisitorOptions) -> Vec<(String, Text)> {
     let shown = |text: String| match text.as_str() {
         "true" => Text::plain("on"),
         "false" => Text::plain("off"),
+        _ if text.contains("BEGIN CERTIFICATE") => Text::plain("own certificates"),
         _ => Text::Code(text),
     };
     all.filter_map(|((_, text), (label, _))| Some(fact(label, shown(text?)))).collect()
@@ -77,7 +81,7 @@ async fn visitors_prompt(cx: &Context) -> Result<Prompt> {
     let fields = options.texts().into_iter().zip(LABELS).map(|((name, text), (label, help))| {
         let input = match name {
             "compress" | "sticky" | "maintenance" => Input::Choice(switch.to_vec()),
-            PAGE => Input::Lines,
+            PAGE | CA => Input::Lines,
             _ => Input::Line,
         };
         Field::new(name, label, input).current(text.unwrap_or_default()).help(help)
@@ -99,7 +103,11 @@ async fn change_visitors(cx: &Context) -> Result<Change> {
         if typed != before.map(|text| text.trim().replace("\r\n", "\n")) {
             let text = typed.as_deref().unwrap_or(NONE);
             site.visitors.add(name, text)?;
-            let value = if name == PAGE && text != NONE { "page.html" } else { text };
+            let value = match name {
+                PAGE if text != NONE => "page.html",
+                CA if text != NONE && text != OFF => "ca.pem",
+                _ => text,
+            };
             add_words(&mut change.command, &[&format!("--{}={value}", name.replace('_', "-"))]);
         }
     }

@@ -5,7 +5,7 @@ use super::{backends::Resolver, certificates, instances, vip};
 use crate::resource::{Expansion, managed_container};
 use api::{
     ClusterState, Name, Result,
-    resource::{Record, Site, Vip, Webserver, frontend::forward_auth::AuthService, webserver::Destination},
+    resource::{Backend, Record, Site, Vip, Webserver, webserver::Destination},
     spec::{ContainerSpec, ContainerTemplate, HealthCheck, PodTemplate, Probe},
 };
 use programs::nginx::{Authenticator, Host, Nginx, Route};
@@ -53,15 +53,13 @@ fn nginx<'a, 's: 'a>(resolver: &Resolver<'s>, spec: &'a Webserver) -> Nginx<'a> 
         }
         Destination::Redirect(url) => (path, Route::Redirect(url)),
     };
-    let authenticator = |service: AuthService| {
-        Authenticator::new(&service, resolver.site_pool(&service.backend), resolver.follows_instances(&service.backend))
-    };
+    let resolve = |backend: &Backend| (resolver.site_pool(backend), resolver.follows_instances(backend));
     let host = |(name, site): (&'a String, &'a Site)| Host {
         name,
         https: certificates::https(resolver.cluster_state(), site.frontend(name)),
         site: Some(site),
         routes: site.destinations().map(route).collect(),
-        authenticators: site.auth_services().map(authenticator).collect(),
+        authenticators: Authenticator::of_site(site, &resolve),
     };
     let ipv6 = resolver.cluster_state().cluster.as_ref().is_some_and(|cluster| cluster.public_ipv6);
     Nginx::for_webserver(spec, spec.sites.iter().map(host).collect(), ipv6)
