@@ -11,6 +11,8 @@ use catalogue::{App, Catalogue, Packages};
 use std::sync::LazyLock;
 
 const APPS: [&str; 5] = ["haproxy", "keepalived", "mariadb", "nginx", "postgresql"];
+/// The default images of earlier releases that this one does not build. Services keep them, but other clusters lack them.
+const FORMER_IMAGES: [&str; 1] = ["app/nginx:ad820a451e21"];
 
 /// Each of [`APPS`] for each Debian release, with the name of its image.
 static IMAGES: LazyLock<Vec<(String, App)>> = LazyLock::new(|| {
@@ -75,8 +77,9 @@ pub fn omit(objects: &mut [StackObject]) {
         let has_data = object.kind == Kind::Db.into();
         for pointer in ["", "/vip"] {
             let Some(fields) = object.spec.pointer_mut(pointer).and_then(serde_json::Value::as_object_mut) else { continue };
-            let app = fields.get("image").and_then(|image| app_of(image["name"].as_str()?));
-            if app.is_some_and(|app| !has_data || has_release(app, Packages::NEWEST)) {
+            let image = fields.get("image").and_then(|image| image["name"].as_str()).unwrap_or_default();
+            let is_default = app_of(image).is_some_and(|app| !has_data || has_release(app, Packages::NEWEST));
+            if is_default || FORMER_IMAGES.contains(&local_name(image)) {
                 fields.remove("image");
             }
         }
@@ -96,5 +99,8 @@ mod tests {
         let mut objects = images.map(|name| StackObject::new(Kind::Db, "db", json!({"image": {"name": name}})));
         omit(&mut objects);
         assert_eq!(objects.map(|object| object.spec["image"]["name"].clone()), [json!(old), json!(null), json!("postgres:17")]);
+        let mut former = FORMER_IMAGES.map(|name| StackObject::new(Kind::Webserver, "web", json!({"image": {"name": name}})));
+        omit(&mut former);
+        assert_eq!(former[0].spec, json!({}));
     }
 }
