@@ -1,16 +1,22 @@
-//! Finds stored objects that an earlier release of the same format cannot decode, or would run without their data.
+//! Finds stored objects that an earlier release of the same format cannot decode, or would run without their data or
+//! on an older Debian release than their data.
 
+use crate::storage::{data_images, inventory::recorded_owner};
 use api::{
     ClusterState, Error, Result,
     cluster::upgrade::Binary,
+    object::ObjectRef,
     resource::{Kind, Spec},
     spec::{PodTemplate, PublishedPort},
+    trash::DefinitionKey,
     volume::{Driver, unprotected::linked_file},
 };
 use std::collections::BTreeSet;
 
 /// The most objects that an error names.
 const MAX_NAMED: usize = 10;
+/// The end of the names of the images that Roost builds from the packages of Debian 13.
+const DEBIAN_13_SUFFIX: &str = "-trixie";
 
 /// Fails if a stored object has a kind or setting that the binary's version is known to reject.
 pub fn check_objects(binary: &Binary, state: &ClusterState) -> Result<()> {
@@ -30,15 +36,47 @@ pub fn check_objects(binary: &Binary, state: &ClusterState) -> Result<()> {
         .hint("delete them or remove the settings in brackets, and repeat the command"))
 }
 
-/// Names the workloads that keep a single file in a volume. Release 0.2.0 does not link the file, so they would start without it.
+/// Names the objects that keep a cluster from returning to release 0.2.0.
 fn added_in_0_3(state: &ClusterState) -> Vec<String> {
+    [linked_files(state), site_options(state), providers_and_ipv6(state), ipv6_settings(state), data_of_debian_13(state)].concat()
+}
+
+/// Names the workloads that keep a single file in a volume. Release 0.2.0 does not link the file, so they would start without it.
+fn linked_files(state: &ClusterState) -> Vec<String> {
     let has_link = |template: &PodTemplate| {
         template.containers.iter().flat_map(|one| &one.mounts).any(|mount| linked_file(&mount.target).is_some())
     };
     let jobs = state.jobs.values().filter(|job| has_link(&job.template)).map(|job| ("job", &job.name));
     let containers = state.containers.values().filter(|one| has_link(&one.template)).map(|one| ("container", &one.name));
-    let linked = jobs.chain(containers).map(|(kind, name)| format!("{kind} {name} (volume of a single file)"));
-    linked.chain(site_options(state)).chain(providers_and_ipv6(state)).chain(ipv6_settings(state)).collect()
+    jobs.chain(containers).map(|(kind, name)| format!("{kind} {name} (volume of a single file)")).collect()
+}
+
+/// Names the data of Debian 13 that release 0.2.0 would give an image of Debian 12. It does so when a stack is applied or an app is
+/// installed again, and for a new workload on a kept volume. A database that belongs to no stack or app keeps its image.
+fn data_of_debian_13(state: &ClusterState) -> Vec<String> {
+    let is_newer = |image: &str| data_images::is_built(image) && image.ends_with(DEBIAN_13_SUFFIX);
+    let is_newer_data = |volume: &str| data_images::last_image(state, volume).is_some_and(is_newer);
+    let mut found = Vec::new();
+    for record in state.records.of_kind(Kind::Db) {
+        let is_declared = recorded_owner(state, &ObjectRef::new(Kind::Db, &record.name)).is_some()
+            || state.apps.values().flat_map(|app| &app.parts).any(|part| part.container == record.name);
+        if is_declared && matches!(&record.spec, Spec::Db(db) if is_newer(&db.image.name)) {
+            found.push(format!("db {}", record.name));
+        }
+    }
+    let workloads = state.jobs.keys().map(|name| ("job", name)).chain(state.containers.keys().map(|name| ("container", name)));
+    for (kind, name) in workloads {
+        if data_images::written_by(state, name.as_str()).iter().any(|volume| is_newer_data(volume)) {
+            found.push(format!("{kind} {name}"));
+        }
+    }
+    for key in state.trash.keys() {
+        let Some(DefinitionKey::Volume(volume)) = DefinitionKey::parse(key) else { continue };
+        if is_newer_data(volume) && data_images::current_image(state, volume).is_none() && data_images::may_exist(state, volume) {
+            found.push(format!("volume {volume}"));
+        }
+    }
+    found.iter().map(|object| format!("{object} with data of Debian 13")).collect()
 }
 
 /// Names the web servers and sites with settings that release 0.2.0 cannot decode.

@@ -84,3 +84,31 @@ fn a_release_that_would_not_link_a_kept_file_is_refused() {
     assert!(check("0.2.0", "/.roost-files/app/a.db").unwrap_err().message.contains("job s1 (volume of a single file)"));
     assert!(check("0.2.0", "/app/data").is_ok() && check("0.3.0", "/.roost-files/app/a.db").is_ok());
 }
+
+#[test]
+fn a_release_that_would_run_data_on_an_older_debian_is_refused() {
+    use api::{
+        spec::{ContainerTemplate, ImageRef, JobSpec, Mount, PodTemplate},
+        trash::{Definition, DefinitionKey},
+        volume::Volume,
+    };
+    let mut old = binary("old");
+    "0.2.0".clone_into(&mut old.facts.version);
+    let with_job = |image: &str, volume: Option<&str>| {
+        let mut main = ContainerTemplate::new(name(1), ImageRef { name: image.to_owned(), digest: None });
+        main.mounts.extend(volume.map(|own| Mount { source: own.to_owned(), target: "/data".to_owned(), ..Mount::default() }));
+        let mut state = api::ClusterState::default();
+        state.jobs.insert(name(1), JobSpec::new(name(1), PodTemplate::new(main), Timestamp(0)).into());
+        earlier_release::check_objects(&old, &state)
+    };
+    assert!(with_job("app/redis:1-trixie", Some("s1.data")).unwrap_err().message.contains("job s1 with data of Debian 13"));
+    assert!(with_job("app/redis:1-trixie", None).is_ok());
+    assert!(["app/redis:1", "redis:8-trixie"].into_iter().all(|image| with_job(image, Some("s1.data")).is_ok()));
+
+    let (mut state, volume) = (api::ClusterState::default(), "shop.db".to_owned());
+    let kept = Definition { image: Some("app/postgresql:1-trixie".to_owned()), ..Definition::default() };
+    state.trash.insert(DefinitionKey::Volume(&volume).key(), kept.into());
+    assert!(earlier_release::check_objects(&old, &state).is_ok());
+    state.volumes.insert(volume.clone(), Volume { name: volume, ..Volume::default() }.into());
+    assert!(earlier_release::check_objects(&old, &state).unwrap_err().message.contains("volume shop.db"));
+}

@@ -70,7 +70,7 @@ pub fn written_by(state: &ClusterState, workload: &str) -> BTreeSet<String> {
 }
 
 /// Whether a volume exists, or may exist on a server that has not reported.
-pub(super) fn may_exist(state: &ClusterState, volume: &str) -> bool {
+pub(crate) fn may_exist(state: &ClusterState, volume: &str) -> bool {
     state.volumes.contains_key(volume)
         || state.servers.keys().any(|server| state.reports.get(server).is_none_or(|report| report.usage.volumes.contains(volume)))
 }
