@@ -38,7 +38,7 @@ pub struct World {
     /// The instances that actually exist on each server.
     machines: BTreeMap<Name, BTreeMap<InstanceId, InstanceReport>>,
     /// The names of the volumes that exist on each server.
-    volumes: BTreeMap<Name, BTreeSet<String>>,
+    pub volumes: BTreeMap<Name, BTreeSet<String>>,
     /// The servers whose agent is running and reporting.
     up: BTreeSet<Name>,
     /// The broken revisions, by job and revision number, each with the phase in which its instances get stuck.

@@ -229,6 +229,19 @@ pub(crate) fn servers_of_slot(state: &ClusterState, spec: &JobSpec, plan: &JobPl
     servers
 }
 
+/// Returns those of `slots` that must run on one server because it reports their own volumes, each with that server.
+pub(crate) fn reported_homes(state: &ClusterState, spec: &JobSpec, plan: &JobPlan, slots: &[u32]) -> Homes {
+    if slots.is_empty() || spec.placement.global {
+        return Homes::new();
+    }
+    let reported = slot_volumes(state, spec);
+    let home = |slot: &u32| match (reported.get(slot)?.1.as_slice(), servers_of_slot(state, spec, plan, *slot).as_slice()) {
+        ([holder], [server]) if holder == server => Some((*slot, server.clone())),
+        _ => None,
+    };
+    slots.iter().filter_map(home).collect()
+}
+
 /// Returns the record that remembers the data of a job that is being deleted, or `None` if the job has no data.
 pub fn deleted_job_record(state: &ClusterState, spec: &JobSpec, now: Timestamp) -> Option<DeletedJob> {
     let plan = state.job_plans.get(&spec.name)?;

@@ -21,7 +21,7 @@ pub use admission::{
     check_added_slot_volumes, check_changed_job, check_chosen_server, check_new_job, check_server, check_upgrade,
 };
 pub(crate) use claims::slot_affinities;
-pub(crate) use jobs::{base_container, servers_of_slot};
+pub(crate) use jobs::{base_container, reported_homes, servers_of_slot};
 pub use jobs::{
     check_added_volumes, check_slot_reachable, deleted_job_record, expired_records, group_data_server, initial_homes,
     slot_with_data_on,

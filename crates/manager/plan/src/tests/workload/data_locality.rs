@@ -5,6 +5,7 @@ use crate::{storage::locality, tests::simulation::World};
 use api::{
     plan::{RolloutState, Wanted},
     spec::Mount,
+    volume::anonymous::Slot,
 };
 use std::sync::Arc;
 
@@ -132,6 +133,22 @@ fn each_slot_of_a_job_that_is_added_again_returns_to_its_own_server() {
     assert_eq!(slot_servers(&world, "db"), ["s2", "s1"], "slot 1 waits");
     world.run("back s3\nsettle");
     assert_eq!(slot_servers(&world, "db"), ["s3", "s2", "s1"]);
+}
+
+#[test]
+fn a_slot_that_waits_for_its_reported_volume_keeps_waiting_under_a_new_manager() {
+    let mut world = three_servers("drain s2\njob db 1");
+    let spec = Arc::make_mut(world.state.jobs.get_mut("db").unwrap());
+    let container = &mut Arc::make_mut(&mut spec.template).containers[0];
+    container.volumes = vec!["/data".to_owned()];
+    let volume = Slot { job: "db", number: 2 }.mount(container.name.as_str(), "/data").source;
+    world.run("settle");
+    world.volumes.entry("s2".parse().unwrap()).or_default().insert(volume);
+    // A new manager has no report of s2.
+    world.run("look\nscale db 2\nsettle\nunknown s2\nlose s2\nsettle");
+    assert_eq!(slot_servers(&world, "db").len(), 1, "{}", world.show());
+    world.run("back s2\nundrain s2\nsettle");
+    assert_eq!(slot_servers(&world, "db")[1], "s2");
 }
 
 #[test]

@@ -30,6 +30,19 @@ impl Draft<'_> {
                 self.plan.homes.insert(at, home);
             }
         }
+        self.record_reported_homes(view);
+    }
+
+    /// Stores the home of each slot that has no instance and whose volumes a server reports. A new manager starts without
+    /// reports, and would otherwise place a waiting slot on a server that lacks its data.
+    fn record_reported_homes(&mut self, view: &ClusterView<'_>) {
+        let (spec, plan) = (self.spec, &self.plan);
+        let lacks_home = |slot: &u32| plan.homes.binary_search_by_key(slot, |home| home.slot).is_err();
+        let empty = self.open.iter().copied().filter(|slot| *slot <= spec.count && plan.placements.in_slot(*slot).is_empty());
+        for (slot, server) in locality::reported_homes(view.state, spec, plan, &Vec::from_iter(empty.filter(lacks_home))) {
+            let at = self.plan.homes.partition_point(|home| home.slot < slot);
+            self.plan.homes.insert(at, Home { slot, server, since: view.now.max(spec.created) });
+        }
     }
 
     /// Returns the positions of the servers that have the slot's data.
