@@ -15,12 +15,18 @@ use api::{
 use cluster::Transaction;
 use futures_util::{StreamExt as _, stream};
 use plan::storage::trash::new_definition;
-use std::time::Duration;
-use tokio::{io, sync::oneshot, time::timeout};
+use std::{sync::Arc, time::Duration};
+use tokio::{
+    io,
+    sync::{Notify, oneshot},
+    time::timeout,
+};
 use tokio_util::io::{ReaderStream, StreamReader};
 
 /// The longest wait for the engine to say whether it has a database.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(60);
+/// The longest time for which a dump may produce nothing. A session that has locked a table would otherwise hold it up for ever.
+const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A deleted database whose dump is in the trash.
 pub struct DeletedDatabase<'a> {
@@ -64,7 +70,10 @@ impl Databases {
         let ((reader, writer), (succeeded, success)) = (io::duplex(BUFFER_BYTES), oneshot::channel::<()>());
         // The upload ends with an error unless the dump's program has succeeded.
         let end = stream::once(success).filter_map(|ended| std::future::ready(ended.err().map(io::Error::other).map(Err)));
-        let content = StreamReader::new(ReaderStream::with_capacity(reader, BUFFER_BYTES).chain(end).boxed());
+        let progress = Arc::new(Notify::new());
+        let signal = progress.clone();
+        let chunks = ReaderStream::with_capacity(reader, BUFFER_BYTES).inspect(move |_| signal.notify_one());
+        let content = StreamReader::new(chunks.chain(end).boxed());
         let dumping = async {
             wire::framing::exec::run(script, io::empty(), writer).await?.success_or(Error::failed("the dump has failed"))?;
             let _ = succeeded.send(());
@@ -72,7 +81,15 @@ impl Databases {
         };
         let url = format!("{PATH}:dump?id={id}&name={}", segment(&format!("{}/{database}", instance.name)));
         let storing = async { agent.put_stream(&url, content).await.map_err(|error| with_server_name(server, error)) };
-        futures_util::future::try_join(storing, dumping).await.map(|_| server.clone())
+        let stalled = async { while timeout(STALL_TIMEOUT, progress.notified()).await.is_ok() {} };
+        tokio::select! {
+            biased;
+            ended = futures_util::future::try_join(storing, dumping) => ended.map(|_| server.clone()),
+            () = stalled => Err(Error::failed(format!(
+                "the dump has produced nothing for {} s, probably because a session has locked a table",
+                STALL_TIMEOUT.as_secs()
+            ))),
+        }
     }
 
     /// Creates a deleted database with its users' rights, and loads its dump. Fails if the instance has a database of that name.

@@ -38,6 +38,7 @@ impl Instance {
             ["catch_up"] => self.catch_up(),
             ["is_level"] => self.check_level(input),
             ["upgrade_state"] => output.write_all(self.upgrade_state()?.as_bytes()).await,
+            ["dump", _] if self.volume.join(super::LOCKED_FILE).exists() => std::future::pending().await,
             ["dump", _] => {
                 let dump = dump_of(&self.data()?.rows).into_bytes();
                 let (first, second) = dump.split_at(dump.len() / 2);

@@ -31,6 +31,8 @@ const RECEIVED_FILE: &str = "received.json";
 const POSITION_FILE: &str = "changes.state";
 /// The file in the volume that keeps a replica from receiving.
 const DISCONNECTED_FILE: &str = "disconnected";
+/// The file that shows that a session has locked the table.
+const LOCKED_FILE: &str = "locked";
 /// The file in the volume with the term of the replica that the data belongs to.
 const TERM_FILE: &str = "replica";
 
@@ -131,6 +133,11 @@ impl Instance {
     /// Commits a transaction that adds a row. Replicas receive it at once.
     pub fn insert(&self, row: &str) -> io::Result<()> {
         self.commit(|rows| rows.push(row.to_owned()))
+    }
+
+    /// Makes every dump wait for ever, as a session that has locked a table does.
+    pub fn lock_table(&self) -> io::Result<()> {
+        fs::write(self.volume.join(LOCKED_FILE), "")
     }
 
     /// Makes a replica receive nothing from now on.

@@ -247,3 +247,18 @@ fn a_database_is_not_dropped_if_its_dump_fails() {
         assert_eq!([primary(lab).statements(), ok(lab, "trash list -q").stdout], ["", ""]);
     });
 }
+
+#[test]
+fn a_locked_table_does_not_hold_up_a_restore_or_a_deletion_for_ever() {
+    with_image(1, |lab| {
+        ok(lab, ADD);
+        let file = lab.files().join("shop.sql").display().to_string();
+        ok(lab, &format!("db backup db -f {file}"));
+        primary(lab).lock_table().unwrap();
+        for (line, code) in [("db drop db shop -y".to_owned(), 1), (format!("db restore db -f {file} -y"), 0)] {
+            let out = lab.command(&words(&line)).start().wait(std::time::Duration::from_secs(180)).assert_code(code);
+            assert!(out.stderr.contains("a session has locked a table"), "{out}");
+        }
+        assert_eq!(ok(lab, "trash list -q").stdout, "");
+    });
+}
