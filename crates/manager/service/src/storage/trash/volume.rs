@@ -141,13 +141,13 @@ impl Trash {
             self.wait_for_report(found, name).await;
         }
         if *name == found.entry.name && found.entry.kind == TrashKind::Volume {
-            self.restore_owner(actor, found, &mut said, dry_run).await;
+            self.restore_owner(actor, found, &mut said, dry_run).await?;
         }
         Ok(ChangeSummary { unchanged: false, ..said })
     }
 
     /// Creates a volume's database again, unless an app or a stack does that.
-    async fn restore_owner(&self, actor: &Actor, found: &Found, said: &mut ChangeSummary, dry_run: bool) {
+    async fn restore_owner(&self, actor: &Actor, found: &Found, said: &mut ChangeSummary, dry_run: bool) -> Result<()> {
         let passwords = &found.definition.passwords;
         match (&passwords.app, &passwords.stack, passwords.database.as_ref().zip(passwords.db())) {
             (Some(app), ..) => {
@@ -163,14 +163,18 @@ impl Trash {
                         said.summary.extend(created.summary);
                         said.warnings.extend(created.warnings);
                     }
-                    Err(error) => said.extend([SummaryLine::warning(format!(
-                        "db {name} must be added again on {}: {}",
-                        found.server, error.message
-                    ))]),
+                    Err(error) => {
+                        let problem = format!("db {name} must be added again on {}: {}", found.server, error.message);
+                        if !dry_run {
+                            return Err(Error::failed(format!("volume {} is restored, but {problem}", found.entry.name)));
+                        }
+                        said.extend([SummaryLine::warning(problem)]);
+                    }
                 }
             }
             _ => {}
         }
+        Ok(())
     }
 
     /// Checks the project's quota for a volume that gets no record.

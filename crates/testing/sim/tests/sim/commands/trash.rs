@@ -171,6 +171,19 @@ fn a_database_comes_back_beside_its_successor() {
 }
 
 #[test]
+fn a_restore_fails_if_the_database_cannot_be_created_and_keeps_its_volume() {
+    with_image(1, |lab| {
+        ok(lab, ADD);
+        fs::write(mark(lab, "s1", "db.db"), "rows").unwrap();
+        for line in ["db delete db", "volume delete db.db", "create --name db mariadb"] {
+            ok(lab, line);
+        }
+        fails(lab, "trash restore db", 1, "volume db.db is restored, but db db must be added again on s1");
+        assert_eq!(read(lab, "s1", "db.db"), "rows");
+    });
+}
+
+#[test]
 fn a_volume_with_a_new_name_leaves_its_compose_project() {
     with_tiny(1, |lab| {
         ok(lab, "volume add shop_data --server s1 --label com.docker.compose.project=shop --label team=a");
