@@ -7,7 +7,7 @@ use web::{Page, Table, Text, Tone};
 
 use crate::action::{Action, Change, Prompt};
 use crate::context::{Context, search_field};
-use crate::screens::parts::{buttons, line, note, notice, option, prompt, ready, server_link, table_or, time};
+use crate::screens::parts::{buttons, line, note, notice, option, optional, prompt, ready, server_link, table_or, time};
 
 const FINAL: &str = "The data is deleted permanently. This cannot be undone.";
 
@@ -26,7 +26,7 @@ pub static DELETE: Action = Action {
     route: "POST /v1/trash:empty",
     is_dangerous: true,
     prompt: |cx| Box::pin(delete_form(cx)),
-    plan: |cx| ready(cx.required("entry").map(|entry| empty(&[entry]))),
+    plan: |cx| ready(cx.required("entry").map(|entry| empty(&[entry], None))),
 };
 
 pub static EMPTY: Action = Action {
@@ -38,13 +38,14 @@ pub static EMPTY: Action = Action {
         let form = prompt("Empty this project's trash".to_owned(), FINAL, cx.href("/trash", &[]));
         ready(Ok(Prompt { confirmation: Some("trash".to_owned()), ..form }))
     },
-    plan: |_| ready(Ok(empty(&[]))),
+    plan: |cx| ready(optional(cx, "until", "1800000000000").map(|until| empty(&[], until))),
 };
 
 pub async fn list(cx: &Context) -> Result<Page> {
     let (trash, settings): (TrashList, TrashSettings) = (cx.get(PATH).await?, cx.get(SETTINGS_PATH).await?);
     let mut page = Page { filters: vec![search_field(cx)], ..Page::new("Trash") };
-    page.buttons.extend(EMPTY.button(cx, &[]).filter(|_| !trash.entries.is_empty()));
+    let newest = trash.entries.iter().map(|entry| entry.deleted.0).max();
+    page.buttons.extend(newest.and_then(|until| EMPTY.button(cx, &[("until", &until.to_string())])));
     let silent = trash.unreachable.iter().map(|server| format!("{server} does not answer, so its entries are missing"));
     let off = (!settings.enabled).then(|| "The trash is turned off, so deletions cannot be undone".to_owned());
     page.add("", silent.chain(off).map(|title| notice(Tone::Warning, &title, Vec::new())).collect());
@@ -109,8 +110,9 @@ fn restore(cx: &Context) -> Result<Change> {
     Ok(Change { body: json!({ "entry": entry, "name": name, "path": path }), ..change })
 }
 
-/// Returns the request that deletes these entries, or without any, all entries of the project.
-fn empty(entries: &[&str]) -> Change {
+/// Returns the request that deletes these entries, or without any, all entries of the project. `until` spares the entries that
+/// are newer than the list that the user has seen.
+fn empty(entries: &[&str], until: Option<u64>) -> Change {
     let change = Change::new("POST", EMPTY_PATH.to_owned(), &[&["trash", "empty"], entries].concat());
-    Change { body: json!({ "entries": entries, "all": entries.is_empty() }), ..change }
+    Change { body: json!({ "entries": entries, "all": entries.is_empty(), "until": until }), ..change }
 }
