@@ -36,6 +36,15 @@ pub fn check_objects(binary: &Binary, state: &ClusterState) -> Result<()> {
         .hint("delete them or remove the settings in brackets, and repeat the command"))
 }
 
+/// Returns a warning if the binary's version has no trash, and the store knows of deleted data.
+pub fn trash_warning(binary: &Binary, state: &ClusterState) -> Option<String> {
+    let lacks_trash = matches!(binary.facts.version.as_str(), "0.1.0" | "0.2.0");
+    let has_entries = state.trash.keys().any(|key| !matches!(DefinitionKey::parse(key), Some(DefinitionKey::Volume(_))));
+    (lacks_trash && has_entries).then(|| {
+        format!("{binary} has no trash: the present entries stay on disk, even if it fills, until the cluster is upgraded again")
+    })
+}
+
 /// Names the objects that keep a cluster from returning to release 0.2.0.
 fn added_in_0_3(state: &ClusterState) -> Vec<String> {
     [linked_files(state), site_options(state), providers_and_ipv6(state), ipv6_settings(state), data_of_debian_13(state)].concat()

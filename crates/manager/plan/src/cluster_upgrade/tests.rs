@@ -71,6 +71,19 @@ fn a_rollback_needs_a_binary_that_reads_the_store() {
 }
 
 #[test]
+fn a_return_to_a_release_without_a_trash_warns_of_its_entries() {
+    use api::trash::{Definition, DefinitionKey};
+    let warns = |version: &str, key: DefinitionKey<'_>| {
+        let (mut state, mut old) = (api::ClusterState::default(), binary("old"));
+        state.trash.insert(key.key(), Definition::default().into());
+        version.clone_into(&mut old.facts.version);
+        earlier_release::trash_warning(&old, &state).is_some()
+    };
+    assert!(warns("0.2.0", DefinitionKey::Entry("1a")));
+    assert!(!warns("0.3.0", DefinitionKey::Entry("1a")) && !warns("0.2.0", DefinitionKey::Volume("kept")));
+}
+
+#[test]
 fn a_release_that_would_not_link_a_kept_file_is_refused() {
     use api::spec::{ContainerTemplate, ImageRef, JobSpec, Mount, PodTemplate};
     let check = |version: &str, target: &str| {

@@ -86,6 +86,9 @@ impl ClusterUpgrades {
                 ClusterUpgradeRequest::Rollback => {
                     let fresh = requests::roll_back(upgrade, format)?;
                     earlier_release::check_objects(&upgrade.previous, &txn.state())?;
+                    if let Some(warning) = earlier_release::trash_warning(&upgrade.previous, &txn.state()) {
+                        txn.warn(warning);
+                    }
                     self.stage(txn, &fresh, format!("roll the cluster back to {}", upgrade.previous))
                 }
                 _ => self.stage(txn, &requests::confirm(&last)?, format!("confirm the upgrade to {}", upgrade.new)),
