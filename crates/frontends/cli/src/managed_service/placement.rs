@@ -35,6 +35,7 @@ pub trait MultiServerSpec: Resource + Serialize + DeserializeOwned + Sync {
     fn vip(&self) -> Option<&Vip>;
     /// Sets or removes the service's floating IP.
     fn set_vip(&mut self, vip: Option<Vip>);
+    fn image(&self) -> Option<&ImageRef>;
     fn set_image(&mut self, image: ImageRef);
 }
 
@@ -49,6 +50,10 @@ impl MultiServerSpec for Webserver {
 
     fn set_vip(&mut self, vip: Option<Vip>) {
         self.vip = vip;
+    }
+
+    fn image(&self) -> Option<&ImageRef> {
+        Some(&self.image)
     }
 
     fn set_image(&mut self, image: ImageRef) {
@@ -104,9 +109,17 @@ pub async fn set_image<S: MultiServerSpec>(
     if change.dry_run {
         return print_dry_run(&changed);
     }
+    // After a repeated command, or if the tag has moved, the stored name is that of the new image.
+    let earlier = before.image().map(|image| image.name.as_str()).filter(|earlier| !changed.unchanged && *earlier != name);
+    let way_back =
+        format!("to go back: {} image {}", which.kind.command("set", which.name), earlier.unwrap_or("<earlier image>"));
+    let explain = |mut error: Error| {
+        error.details.extend(error.hint.take());
+        error.hint(&way_back)
+    };
     follow_build(client, which.name, changed).await?;
-    wait_until_applied(client, which).await?;
-    wait_until_ready(client, which, before.servers()).await?;
+    wait_until_applied(client, which).await.map_err(explain)?;
+    wait_until_ready(client, which, before.servers()).await.map_err(explain)?;
     message::done(&format!("{} runs {}", which.name, if is_default { "the default image" } else { name }));
     Ok(0)
 }

@@ -49,6 +49,8 @@ struct Values {
     /// The address of a database's replica, or those of the containers that keepalived checks.
     addresses: Vec<Option<Ipv4Addr>>,
     access: Option<Arc<db::clients::Access>>,
+    /// The containers of a proxy that wait for their turn to get a new image.
+    deferred: Vec<(Name, u32)>,
 }
 
 /// Returns the resources that have an expansion.
@@ -169,7 +171,8 @@ impl<'a> Change<'a> {
             None => record_backends(record).iter().map(resolve).collect(),
         };
         let Spec::Db(spec) = &record.spec else {
-            return Values { backends, addresses: instances::checked_addresses(self.new, record), access: None };
+            let deferred = instances::deferred_restarts(self.new, record);
+            return Values { backends, addresses: instances::checked_addresses(self.new, record), access: None, deferred };
         };
         let managed = |name: &Name| self.has_records && self.old.records.managed(name) != self.new.records.managed(name);
         let is_stale = self.has_leases
@@ -179,7 +182,7 @@ impl<'a> Change<'a> {
             Some(known) => known.access.clone(),
             None => (!spec.clients.is_empty()).then(|| Arc::new(db::clients::access(self.new, spec))),
         };
-        Values { backends, addresses: vec![db::replica_address(self.new, &record.name)], access }
+        Values { backends, addresses: vec![db::replica_address(self.new, &record.name)], access, deferred: Vec::new() }
     }
 
     /// Whether a backend may have other members.

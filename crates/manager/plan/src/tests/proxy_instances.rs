@@ -133,3 +133,42 @@ fn a_provider_routes_to_the_first_server_that_is_ready_and_not_drained() {
     run(world, "drain s2");
     assert_eq!(holder(&world.state), Some(name("s3")));
 }
+
+#[test]
+fn a_new_image_restarts_one_container_at_a_time() {
+    use api::report::Phase::{self, BackOff, Running, Stopping};
+    const NEW: u32 = u32::MAX;
+    for kind in ["webserver", "lb"] {
+        let world = &mut world(SERVERS);
+        put(world, kind, "w", spec(kind, &["s1", "s2", "s3"])).unwrap();
+        let record = Record::clone(world.state.records.managed(&name("w")).unwrap());
+        world.state.records.insert(Arc::new(Record { image_changed: Some(record.created), ..record }));
+        let restarting = |mut state: api::ClusterState, seen: [(u32, Phase); 3]| {
+            for (server, (asked, phase)) in ["s1", "s2", "s3"].into_iter().zip(seen) {
+                let id = state.container_plans[format!("w-{server}").as_str()].placement.as_ref().unwrap().id;
+                if let Some(report) = state.reports.get_mut(server) {
+                    let own = Arc::make_mut(report).instances.get_mut(&id).unwrap();
+                    (own.asked, own.phase) = (Some(asked), phase);
+                }
+            }
+            crate::expand(&mut state);
+            let due = state.containers.values().zip(seen).filter(|(spec, (asked, _))| spec.restarts > *asked);
+            due.map(|(spec, _)| spec.name.as_str()).collect::<Vec<_>>().join(" ")
+        };
+        let old = (2, Running);
+        for (seen, expected) in [
+            ([old, old, old], "w-s1"),
+            ([(2, Stopping), old, old], "w-s1"),
+            ([(NEW, BackOff), old, old], ""),
+            ([(NEW, Running), old, old], "w-s2"),
+            ([old, (2, BackOff), (2, BackOff)], "w-s2 w-s3"),
+        ] {
+            assert_eq!(restarting(world.state.clone(), seen), expected, "{kind}: {seen:?}");
+        }
+        let mut state = world.state.clone();
+        state.reports.remove("s1");
+        assert_eq!(restarting(state.clone(), [old; 3]), "");
+        state.liveness.insert(name("s1"), api::cluster::server::Liveness::Lost);
+        assert_eq!(restarting(state, [old; 3]), "w-s2");
+    }
+}

@@ -24,6 +24,10 @@ impl MultiServerSpec for Lb {
         self.vip = vip;
     }
 
+    fn image(&self) -> Option<&ImageRef> {
+        self.image.as_ref()
+    }
+
     fn set_image(&mut self, image: ImageRef) {
         self.image = Some(image);
     }

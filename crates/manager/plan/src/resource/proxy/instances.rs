@@ -6,7 +6,9 @@
 use crate::resource::{container_spec, part_name};
 use api::{
     Bytes, ClusterState, Cpu, Error, Name, Result,
+    cluster::server::Liveness,
     network::request_chain::{Link, Part},
+    report::{Health, InstanceReport, Phase},
     resource::Record,
     spec::{ContainerSpec, Limits, PodTemplate},
 };
@@ -41,22 +43,55 @@ pub(crate) fn check(state: &ClusterState, record: &Record, before: Option<&Recor
 }
 
 /// Returns a number of restarts that grows with each change of a proxy's image, because an agent restarts a container only for a
-/// higher number. It grows by at least two, since a web server adds one that it may take away again.
+/// higher number. It grows by at least three, since a web server adds up to two.
 fn image_restarts(record: &Record) -> u32 {
     let seconds = record.image_changed.map_or(0, |at| at.since(record.created).duration().as_secs() + 1);
-    u32::try_from(2 * seconds).unwrap_or(u32::MAX)
+    u32::try_from(3 * seconds).unwrap_or(u32::MAX)
+}
+
+/// Returns the servers whose containers must not restart for a new image yet, each with the number of restarts that keeps its
+/// container running. A container restarts when all others are ready, except those on lost servers. One that is down need not wait.
+pub(crate) fn deferred_restarts(state: &ClusterState, record: &Record) -> Vec<(Name, u32)> {
+    let (servers, wanted) = (record.spec.instance_servers(), image_restarts(record));
+    if wanted == 0 || servers.len() < 2 {
+        return Vec::new();
+    }
+    let report = |server: &Name| {
+        let name = container_name(&record.name, servers, server).ok()?;
+        Some((server.clone(), state.report_of(state.container_plans.get(&name)?.placement.as_ref()?)))
+    };
+    let all: Vec<(Name, Option<&InstanceReport>)> = servers.iter().filter_map(report).collect();
+    let outdated = |report: Option<&InstanceReport>| report.and_then(|report| report.asked).filter(|asked| *asked < wanted);
+    let reachable = || all.iter().filter(|(server, _)| state.liveness(server) != Liveness::Lost);
+    let mut unready = reachable().filter(|(_, report)| !report.is_some_and(InstanceReport::is_ready));
+    let next = match (unready.next(), unready.next()) {
+        (None, _) => reachable().find(|(_, report)| outdated(*report).is_some()),
+        (only, None) => only,
+        _ => None,
+    };
+    let deferred = |(server, report): &(Name, Option<&InstanceReport>)| {
+        // A manager that has just started does not know yet which image the container runs.
+        if !state.reports.contains_key(server) {
+            return Some((server.clone(), 0));
+        }
+        let is_up = report.is_some_and(|report| report.phase == Phase::Running && report.health != Health::Unhealthy);
+        let must_wait = is_up && next.is_none_or(|(next, _)| next != server);
+        outdated(*report).filter(|_| must_wait).map(|asked| (server.clone(), asked))
+    };
+    all.iter().filter_map(deferred).collect()
 }
 
 /// Returns one container for each of the resource's servers that is still in the cluster. If all servers have left, all
-/// containers are kept, so that their waiting status shows the reason.
-pub(crate) fn containers(state: &ClusterState, record: &Record, mut template: PodTemplate) -> Vec<ContainerSpec> {
+/// containers are kept, so that their waiting status shows the reason. `restarts` counts the restarts that are not for an image.
+pub(crate) fn containers(state: &ClusterState, record: &Record, mut template: PodTemplate, restarts: u32) -> Vec<ContainerSpec> {
     let servers = record.spec.instance_servers();
     template.naming.aliases.extend((servers.len() > 1).then(|| record.name.clone()));
     let is_member = |server: &Name| state.servers.contains_key(server);
     let has_member = servers.iter().any(is_member);
+    let (deferred, wanted) = (deferred_restarts(state, record), image_restarts(record).saturating_add(restarts));
     let container = |server: &Name| {
         let name = container_name(&record.name, servers, server).ok()?;
-        let restarts = image_restarts(record);
+        let restarts = deferred.iter().find(|(own, _)| own == server).map_or(wanted, |(_, restarts)| *restarts);
         Some(ContainerSpec { name, server: Some(server.clone()), restarts, ..container_spec(record, template.clone()) })
     };
     servers.iter().filter(|server| is_member(server) || !has_member).filter_map(container).collect()

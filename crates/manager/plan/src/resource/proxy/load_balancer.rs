@@ -75,7 +75,7 @@ pub fn expand(resolver: &Resolver<'_>, record: &Record, spec: &Lb) -> Expansion 
         ..managed_container::template(dir, &record.name, image, &mut out)
     };
     let template = PodTemplate { publish: spec.publish.clone(), ..PodTemplate::new(main) };
-    out.containers.extend(instances::containers(state, record, template.clone()));
+    out.containers.extend(instances::containers(state, record, template.clone(), 0));
     out.jobs.extend(spec.servers.is_empty().then(|| job(record, template)));
     out
 }

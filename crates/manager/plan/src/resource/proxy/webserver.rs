@@ -6,7 +6,7 @@ use crate::resource::{Expansion, managed_container};
 use api::{
     ClusterState, Name, Result,
     resource::{Backend, Record, Site, Vip, Webserver, webserver::Destination},
-    spec::{ContainerSpec, ContainerTemplate, HealthCheck, PodTemplate, Probe},
+    spec::{ContainerTemplate, HealthCheck, PodTemplate, Probe},
 };
 use programs::nginx::{Authenticator, Host, Nginx, Route};
 
@@ -40,9 +40,7 @@ pub fn expand(resolver: &Resolver<'_>, record: &Record, spec: &Webserver) -> Exp
     // Web servers created by early releases have their files in another directory. One restart moves them to the current one.
     // Another one mounts the identity socket.
     let restarts = 1 + u32::from(identity);
-    let containers = instances::containers(resolver.cluster_state(), record, template);
-    let restarted = |own: ContainerSpec| ContainerSpec { restarts: own.restarts.saturating_add(restarts), ..own };
-    out.containers.extend(containers.into_iter().map(restarted));
+    out.containers.extend(instances::containers(resolver.cluster_state(), record, template, restarts));
     out
 }
 
