@@ -64,7 +64,7 @@ pub use resource::{
     proxy::{
         backends::{backend_services, proxy_for_container},
         instances::{renames, with_renames},
-        vip::{AddressRoute, address_route},
+        vip::{AddressRoute, address_route, closed_ipv6_warning},
     },
 };
 pub use schedule::labels::{is_allowed as allows_server, server_labels};

@@ -61,6 +61,12 @@ fn check_outside_cluster(state: &ClusterState, address: IpAddr) -> Result<()> {
     }
 }
 
+/// Returns the warning that applies to a floating IP while public IPv6 is off, if its address is IPv6.
+pub fn closed_ipv6_warning(spec: &Vip) -> Option<String> {
+    let address = Some(spec.address).filter(IpAddr::is_ipv6)?;
+    Some(format!("no published port answers at {address} while public IPv6 is off; to turn it on: roost network public-ipv6 on"))
+}
+
 fn container_name(name: &Name, spec: &Vip, server: &Name) -> Result<Name> {
     part_name(name, format_args!("{}-{server}", spec.container_part()))
 }

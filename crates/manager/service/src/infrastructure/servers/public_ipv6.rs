@@ -3,7 +3,12 @@
 use super::Servers;
 use admit::Actor;
 use api::{
-    Result, cluster::event::EventReason, network::ipv6::PublicIpv6, object::ObjectRef, spec::ClusterSpec, view::ChangeSummary,
+    Result,
+    cluster::event::EventReason,
+    network::ipv6::PublicIpv6,
+    object::ObjectRef,
+    spec::ClusterSpec,
+    view::{ChangeSummary, SummaryLine},
 };
 
 impl Servers {
@@ -17,6 +22,11 @@ impl Servers {
         let changed = self.cluster.transact(actor, dry_run, |txn| {
             txn.note(wanted.to_string());
             let Some(before) = txn.state().cluster.filter(|own| own.public_ipv6 != wanted.enabled) else { return Ok(()) };
+            if !wanted.enabled {
+                let state = txn.state();
+                let warnings = state.records.all().filter_map(|record| plan::closed_ipv6_warning(record.spec.floating_ip()?));
+                txn.notes(warnings.map(SummaryLine::warning));
+            }
             txn.event(ObjectRef::cluster(), EventReason::Changed, wanted.to_string());
             txn.put(&ClusterSpec { public_ipv6: wanted.enabled, ..ClusterSpec::clone(&before) })
         });

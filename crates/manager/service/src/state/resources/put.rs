@@ -17,7 +17,7 @@ use api::{
     project::ProjectId,
     resource::{Kind, Record, Spec, is_roost_image},
     spec::validate,
-    view::ChangeSummary,
+    view::{ChangeSummary, SummaryLine},
 };
 use cluster::{Transaction, clock, keyring};
 
@@ -159,6 +159,10 @@ impl Resources {
         }
         promotion::require_checked(&state, &fresh, prepared.promotion.as_ref())?;
         txn.note(format!("{} {word} {name}", if fresh.generation == 1 { "make" } else { "change" }));
+        let is_closed = state.cluster.as_ref().is_some_and(|cluster| !cluster.public_ipv6);
+        if is_closed && id.stored(&state).and_then(|before| before.spec.floating_ip()).is_none() {
+            txn.notes(fresh.spec.floating_ip().and_then(plan::closed_ipv6_warning).map(SummaryLine::warning));
+        }
         stage_renames(txn, &state, &fresh)?;
         txn.put(&fresh)?;
         workloads.iter().for_each(|workload| txn.require_placement(workload));

@@ -162,3 +162,18 @@ fn only_an_administrator_names_a_provider_of_dns_and_it_must_write_challenges() 
         assert_refused(cluster.send(Method::PUT, path, site).await, Kind::Usage, "lacks the capability dns_challenge");
     });
 }
+
+#[test]
+fn an_ipv6_address_gets_a_warning_while_public_ipv6_is_off() {
+    sim::test(3, async |cluster| {
+        let warns = |changed: Result<Value>| changed.unwrap()["warnings"].to_string().contains("no published port answers");
+        let set = async |enabled: bool| cluster.send(Method::PUT, api::path::PUBLIC_IPV6, json!({ "enabled": enabled })).await;
+        let mut floating = spec("cloud", [2, 3]);
+        assert!(!warns(cluster.send(Method::PUT, "/v1/vips/front?dry_run=true", floating.clone()).await));
+        floating["address"] = json!("2001:db8::7");
+        assert!(warns(cluster.send(Method::PUT, "/v1/vips/front?dry_run=true", floating.clone()).await));
+        assert!(!warns(set(true).await));
+        assert!(!warns(put(cluster, floating).await));
+        assert!(warns(set(false).await));
+    });
+}
