@@ -149,10 +149,7 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
     let creation = Creation::new(Kind::Vip, args.name, &args.change);
     let (name, added) = &creation.send(client, &request_body(&spec, &[])?).await?;
     if !args.change.dry_run {
-        // With a provider, the container on a server whose checks fail is not ready, and one server is enough.
-        if spec.provider.is_none() {
-            managed_service::wait_until_ready(client, ResourceRef { kind: Kind::Vip, name }).await?;
-        }
+        managed_service::wait_until_ready(client, ResourceRef { kind: Kind::Vip, name }).await?;
         wait_for_holder(client, name, &spec).await?;
     }
     creation.options.report(added)

@@ -12,7 +12,7 @@ use api::{
     primitives::quantity::Bytes,
     report::{Health, Phase},
     resource::{Record, ResourceContainer},
-    spec::{ContainerSpec, JobSpec, PodTemplate, Power},
+    spec::{ContainerSpec, JobSpec, NetworkMode, PodTemplate, Power},
     view::{ContainerDetail, ContainerView, InstanceDiagnosis, InstanceState, JobState, JobView, ServerView},
 };
 use census::Census;
@@ -89,9 +89,13 @@ pub fn record_containers(state: &ClusterState, record: &Record) -> Vec<ResourceC
                 job.instances.into_iter().max_by_key(serves).unwrap_or(ContainerView { diagnosis, ..empty_view() })
             }
         };
+        // Like keepalived, the container of a provider's address does its work while it stands by with failing checks.
+        let stands_by = seen.state == InstanceState::NotReady
+            && record.spec.floating_ip().is_some()
+            && state.containers.get(name).is_some_and(|spec| spec.template.network == NetworkMode::Host);
         Some(ResourceContainer {
             name: name.clone(),
-            serves: serves(&seen),
+            serves: serves(&seen) || stands_by,
             server: seen.server,
             address: seen.address,
             state: seen.state,

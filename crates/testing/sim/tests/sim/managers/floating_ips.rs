@@ -1,7 +1,12 @@
 //! A provider routes a floating IP while servers, the provider and the leader fail.
 
 use super::fixtures::*;
-use api::{Kind, Result, Span, network::request_chain::Chain};
+use api::{
+    Kind, Result, Span,
+    network::request_chain::Chain,
+    readiness::{Goal, verdict},
+    resource::RecordView,
+};
 use http::Method;
 use serde_json::{Value, json};
 use sim::{Cluster, IMAGE, cluster::AssignFault, os};
@@ -175,5 +180,19 @@ fn an_ipv6_address_gets_a_warning_while_public_ipv6_is_off() {
         assert!(!warns(set(true).await));
         assert!(!warns(put(cluster, floating).await));
         assert!(warns(set(false).await));
+    });
+}
+
+#[test]
+fn a_standby_whose_checks_fail_delays_no_wait_and_shows_its_fault() {
+    sim::test(3, async |cluster| {
+        cluster.server(3).fakes.runtime.set_script(Box::new(|_, _| (1, Vec::new())));
+        add(cluster, [2, 3]).await;
+        let view: RecordView = cluster.root.get("/v1/vips/front").await.unwrap();
+        for goal in [Goal::Service(&view.runs), Goal::StackService(&view.runs)] {
+            assert!(verdict(goal).is_ready(), "{:?}", view.runs);
+        }
+        let faults: Vec<bool> = chain(cluster).await.links.iter().map(|link| link.fault.is_some()).collect();
+        assert_eq!(faults, [false, false, true]);
     });
 }
