@@ -91,7 +91,7 @@ pub enum Source {
         /// The jobs whose images are built from Debian's packages.
         packaged: BTreeSet<Name>,
         /// Whether those of these jobs that have no data may get another release than bookworm.
-        #[serde(default)]
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         any_release: bool,
     },
     /// A Compose project.
@@ -219,6 +219,12 @@ fn deployed(name: &Name, cluster: &ClusterFacts, find: &dyn Fn(&str) -> Option<I
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_app_on_the_oldest_release_has_only_the_released_fields() {
+        let app = Source::App { id: "redis".to_owned(), files: BTreeMap::new(), packaged: BTreeSet::new(), any_release: false };
+        assert_eq!(api::json::to_value(&app).unwrap(), serde_json::json!({"app": {"id": "redis", "files": {}, "packaged": []}}));
+    }
 
     #[test]
     fn push_options_are_flags_without_hyphens() {

@@ -26,7 +26,7 @@ use api::{
     image::{ImageRecord, normalise},
     path,
     stack::{StackObject, StackOrigin, StackRequest},
-    view::ServerView,
+    view::{ServerView, Version},
 };
 use autopilot::{Certificate, Choices, Deployed, DesignRequest, Image, Source as Sent};
 use std::{collections::BTreeSet, path::Path};
@@ -151,6 +151,12 @@ async fn deployed(client: &Client, name: &Name) -> Result<Deployed> {
     }
 }
 
+/// Whether a manager of this version chooses an app's Debian release. Those up to 0.2 refuse a request that lets them choose.
+fn chooses_release(version: &str) -> bool {
+    let mut numbers = version.split('.').map(str::parse::<u32>);
+    !matches!((numbers.next(), numbers.next()), (Some(Ok(0)), Some(Ok(0..=2))))
+}
+
 impl Gatherer<'_> {
     fn find(&self, name: &str) -> Option<&ImageRecord> {
         self.images.iter().find(|record| normalise(name).is_ok_and(|full| record.name == full))
@@ -192,6 +198,7 @@ impl Gatherer<'_> {
 
     async fn app(&mut self, store: &LocalCatalogue, id: &str, name: &Name, choices: &Choices) -> Result<Sent> {
         let mut parts = autopilot::parts(&store.catalogue, id, name, choices)?;
+        let any_release = chooses_release(&self.client.get::<Version>(path::VERSION).await?.version);
         let (mut packaged, count) = (BTreeSet::new(), parts.len());
         for (index, part) in parts.iter_mut().enumerate().filter(|(_, part)| autopilot::managed_engine(part).is_none()) {
             let request = AppImageRequest {
@@ -201,7 +208,7 @@ impl Gatherer<'_> {
                 job: Some(part.container.clone()),
                 dependency: index + 1 < count,
                 release: None,
-                any_release: true,
+                any_release,
                 login: self.may_fetch.then(|| registry_credentials::login_for_image(&part.app.image)).flatten(),
             };
             part.packages = install_progress::ensure_app_image(self.client, &request, !self.may_fetch).await? == Origin::Packages;
@@ -215,7 +222,7 @@ impl Gatherer<'_> {
             }
             packaged.extend(part.packages.then(|| part.container.clone()));
         }
-        Ok(Sent::App { id: id.to_owned(), files: store.files.clone(), packaged, any_release: true })
+        Ok(Sent::App { id: id.to_owned(), files: store.files.clone(), packaged, any_release })
     }
 
     async fn project(&mut self, loaded: &Loaded, choices: &Choices) -> Result<Sent> {
@@ -223,5 +230,15 @@ impl Gatherer<'_> {
         self.building = compose::rebuild_images(self.client, loaded, !self.may_fetch).await?;
         let image = self.image(&::compose::translate::image_of(&loaded.project, &project.service), false).await?;
         Ok(Sent::Compose { project, image })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_released_manager_is_not_asked_to_choose_a_release() {
+        assert_eq!(["0.1.0", "0.2.0", "0.3.0", "0.20.1", "1.0.0"].map(chooses_release), [false, false, true, true, true]);
     }
 }
