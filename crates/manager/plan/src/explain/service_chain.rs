@@ -132,8 +132,7 @@ impl ChainBuilder<'_> {
                 let since = holder.filter(|_| self.state.liveness(server) != Liveness::Lost).map(|(_, since)| *since);
                 chain.holders.extend(since.map(|_| server.clone()));
                 chain.since = chain.since.or(since);
-                let is_failing = !runs.serves || runs.state == InstanceState::NotReady;
-                let fault = container_fault(runs).or_else(|| is_failing.then(|| "its checks do not pass".to_owned()));
+                let fault = container_fault(runs).or_else(|| (!runs.serves).then(|| "its checks do not pass".to_owned()));
                 chain.links.push(link(if since.is_some() { "holds the address" } else { "stands by" }).with_fault(fault));
                 continue;
             }
