@@ -8,7 +8,7 @@ use crate::{
     docker::ignored_flags::{IgnoredFlags, NetworkFlagSet},
     output::{self, Column, ListArgs, column, or_dash, wide},
     parser::flags::DryRunArgs,
-    resource::{self, DeleteArgs, ResourceRef, ShowArgs},
+    resource::{self, DeleteArgs, ResourceRef, ShowArgs, put::PutOptions},
 };
 use api::{
     Error, Name, Result,
@@ -22,6 +22,7 @@ use api::{
         network::{Bgp, Router},
     },
     spec::Attachment,
+    view::ChangeSummary,
 };
 use clap::{Args, Subcommand, ValueEnum};
 use serde_json::json;
@@ -316,7 +317,10 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
             output::print(&format!("{}\n", client.get::<PublicIpv6>(path::PUBLIC_IPV6).await?)).map(|()| 0)
         }
         Command::PublicIpv6 { setting: Some(setting), change } => {
-            apply_change(client, Route::put(path::PUBLIC_IPV6), &PublicIpv6 { enabled: setting == "on" }, change.dry_run).await
+            let (options, url) = (PutOptions::from(&change), format!("{}?dry_run={}", path::PUBLIC_IPV6, change.dry_run));
+            let changed: ChangeSummary = client.put(&url, &PublicIpv6 { enabled: setting == "on" }).await?;
+            options.confirm(client, &changed).await;
+            options.report(&changed)
         }
         Command::Check(args) => check(client, args).await,
         Command::Join(JoinArgs { network, container, ip, alias, change }) => {
