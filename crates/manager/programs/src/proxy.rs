@@ -21,7 +21,7 @@ pub struct Member {
     pub counted_for: Option<Name>,
     /// The counters of this member's responses, while a guard tries a new revision.
     pub trial: Option<TrialCounters>,
-    /// The version that this instance runs, while its job is being deployed behind a site.
+    /// The version that this instance runs, while a site's backend is being deployed or has several versions.
     pub version: Option<Version>,
 }
 
@@ -74,9 +74,9 @@ pub struct TrialCounters {
 /// One revision of a job in one deployment, as a visitor's cookie names it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Version {
-    /// A hash of the job's name. Each job has its own cookie, because the paths of a site may lead to several.
+    /// A hash of the name of the backend's first job. It names the cookie, because the paths of a site may lead to different jobs.
     pub job: u64,
-    /// A hash of the deployment and the revision, so that a cookie from an earlier deployment has no effect.
+    /// A hash of the job, the deployment and the revision, so that a cookie from an earlier deployment has no effect.
     pub id: u64,
 }
 

@@ -4,12 +4,13 @@ use super::{
     proxy_instances::{put, run},
     simulation::{World, name, world},
 };
-use crate::traffic::{assigned_holders, check_rule, counting_proxies, sleep_obstacle, waiting};
+use crate::traffic::{assigned_holders, check_rule, counting_proxies, guard::web_servers, sleep_obstacle, waiting};
 use api::{
     Span,
     assignment::{ProjectedText, holders::SECTION},
+    plan::Wanted,
     report::SectionReport,
-    resource::{Autoscaler, Kind, Record, Spec},
+    resource::{Autoscaler, Kind, Record, Spec, vservice::JOB_LABEL},
     spec::Guard,
 };
 use serde_json::{Value, json};
@@ -17,6 +18,7 @@ use std::sync::Arc;
 
 const SLEEPS: Autoscaler = Autoscaler { zero_after: Some(Span::seconds(60)), ..Autoscaler::new(1, 5) };
 const COUNTS: Autoscaler = Autoscaler { requests: Some(10), ..Autoscaler::new(1, 5) };
+const GUARD: Guard = Guard { time: Span::seconds(20), share: 10 };
 
 fn cluster() -> World {
     world("server s1 8G 4\nserver s2 8G 4\nserver s3 8G 4\njob web 1 on=s3\njob api 1 on=s3")
@@ -92,10 +94,24 @@ fn instances_that_come_and_go_change_only_the_table_of_a_web_server() {
     }
 }
 
+/// The backends that lead to the service or the virtual service of [`site_for`].
+const SERVICES: [&str; 3] = ["service:shop", "shop.consul:80", "vservice::shop:80"];
+
+/// Returns a cluster with a site, in which `jobs` offer the service `shop` and are selected by the virtual service `shop`.
+fn site_for(backend: &str, jobs: &[&str]) -> World {
+    let mut world = cluster();
+    for job in jobs {
+        world.change(job, |spec| spec.offers = api::json::from_value(json!({"services": {"shop": {"port": 80}}})).unwrap());
+    }
+    let service = json!({"selector": [{"key": JOB_LABEL, "values": jobs}], "ports": [{"port": 80}]});
+    put(&mut world, "vservice", "shop", service).unwrap();
+    set_sites(&mut world, &json!({"a.example": {"backend": backend}}));
+    world
+}
+
 /// Upgrades `web` behind a site. Returns the table and the configuration without Lua after each step.
-fn files_during_upgrade(guard: Option<Guard>) -> Vec<(String, String)> {
-    let world = &mut cluster();
-    set_sites(world, &json!({"a.example": {"backend": "job:web"}}));
+fn files_during_upgrade(mut world: World, guard: Option<Guard>) -> Vec<(String, String)> {
+    let world = &mut world;
     let front = lines(world, "ws/lua.conf", &[""]);
     world.change("web", |job| job.update.guard = guard);
     world.run("upgrade web image=web:2");
@@ -111,7 +127,7 @@ fn files_during_upgrade(guard: Option<Guard>) -> Vec<(String, String)> {
 
 #[test]
 fn a_replaced_version_serves_assets_and_the_cookie_lasts_for_the_deployment() {
-    let all = files_during_upgrade(None);
+    let all = files_during_upgrade(site_for("job:web", &["web"]), None);
     let (first, last) = (&all[0], &all[all.len() - 1]);
     assert!(first.0.contains(" roost_") && !first.0.contains(",former,"), "{}", first.0);
     let (table, plain) = all.iter().find(|(table, _)| table.contains(",former,")).unwrap();
@@ -122,11 +138,56 @@ fn a_replaced_version_serves_assets_and_the_cookie_lasts_for_the_deployment() {
 
 #[test]
 fn a_trial_counts_both_versions_and_ties_every_visitor_to_one() {
-    let all = files_during_upgrade(Some(Guard { time: Span::seconds(20), share: 10 }));
-    let (table, plain) = all.iter().find(|(table, _)| table.contains("requests.guard-")).unwrap();
-    assert!(table.contains(",255,direct,") && table.contains(",29,direct,"), "{table}");
-    assert_eq!(plain.matches("SameSite=Lax").count(), 2, "{plain}");
-    assert!(!plain.contains("text/html") && plain.contains("log_format counter"), "{plain}");
+    for backend in SERVICES.into_iter().chain(["job:web"]) {
+        let world = site_for(backend, &["web"]);
+        assert_eq!(["web", "api"].map(|job| web_servers(&world.state, &name(job)).len()), [1, 0], "{backend}");
+        let all = files_during_upgrade(world, Some(GUARD));
+        let (table, plain) = all.iter().find(|(table, _)| table.contains("requests.guard-")).unwrap();
+        assert!(table.contains(",255,direct,") && table.contains(",29,direct,"), "{table}");
+        assert_eq!(plain.matches("SameSite=Lax").count(), 2, "{plain}");
+        assert!(!plain.contains("text/html") && plain.contains("log_format counter"), "{plain}");
+        assert!(all[0].0.contains(" roost_") && !all[all.len() - 1].0.contains("roost_"), "{backend}");
+    }
+}
+
+#[test]
+fn a_draining_version_serves_assets_behind_a_service() {
+    for backend in SERVICES {
+        let world = &mut site_for(backend, &["web"]);
+        world.run("upgrade web image=web:2");
+        let mut reports = world.state.reports.clone();
+        for _ in 0..60 {
+            if world.plan("web").placements.iter().all(|one| one.wanted == Wanted::Run) {
+                reports = world.state.reports.clone();
+                world.run("tick 1s\nlook");
+            }
+        }
+        // The simulated agent stops a draining instance at once, but a real one waits for its withdrawal.
+        for report in reports.values() {
+            world.state.record_report(Arc::clone(report));
+        }
+        crate::expand(&mut world.state);
+        let table = lines(world, "ws/backends.table", &[""]);
+        assert_eq!([",direct,", ",former,"].map(|role| table.matches(role).count()), [1, 1], "{backend}: {table}");
+        assert_eq!(crate::withdrawals(&world.state, &Default::default())[0].delay, Span::seconds(3), "{backend}");
+    }
+}
+
+#[test]
+fn two_jobs_behind_one_service_are_two_versions_and_a_trial_divides_only_its_own_share() {
+    for backend in SERVICES {
+        let world = site_for(backend, &["web", "api"]);
+        let pool = crate::resource::proxy::backends::Resolver::new(&world.state).site_pool(&backend.parse().unwrap());
+        let [one, other] = [0, 1].map(|position| pool[position].version.unwrap());
+        assert!(one.job == other.job && one.id != other.id && pool.iter().all(|member| member.weight == 1), "{pool:?}");
+
+        let all = files_during_upgrade(world, Some(GUARD));
+        let (table, _) = all.iter().find(|(table, _)| table.contains("requests.guard-")).unwrap();
+        for (weight, is_counted) in [(",255,direct,", false), (",230,direct,", true), (",26,direct,", true)] {
+            let member = table.split(' ').find(|field| field.contains(weight));
+            assert_eq!(member.map(|field| field.contains("guard-")), Some(is_counted), "{backend}: {table}");
+        }
+    }
 }
 
 #[test]

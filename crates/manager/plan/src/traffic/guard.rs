@@ -2,7 +2,7 @@
 
 use super::frontends::{frontends_of, proxy_instances};
 pub use crate::resource::proxy::backends::guarded::{Trial, trial};
-use crate::resource::proxy::backends::proxy_records;
+use crate::resource::proxy::backends::{proxy_records, selection::leads_to};
 use api::{ClusterState, Name, network::request_counters::CounterReadings, plan::Placement, resource::Kind};
 use std::collections::BTreeSet;
 
@@ -22,8 +22,9 @@ struct Responses {
 
 /// Returns the instances of the web servers whose sites lead to a job.
 pub fn web_servers<'a>(state: &'a ClusterState, job: &Name) -> Vec<&'a Placement> {
+    let Some(job) = state.jobs.get(job) else { return Vec::new() };
     let records = proxy_records(state).filter(|record| record.spec.kind() == Kind::Webserver);
-    let serving = records.filter(|record| frontends_of(record).iter().any(|frontend| frontend.names(state, job)));
+    let serving = records.filter(|record| frontends_of(record).iter().any(|frontend| leads_to(state, &frontend.backend, job)));
     serving.flat_map(|record| proxy_instances(state, record)).collect()
 }
 

@@ -3,7 +3,7 @@
 
 use crate::{
     network::{dns_names::address, vservices::routes_to_job},
-    resource::proxy::backends::{self, Resolver},
+    resource::proxy::backends::{self, Resolver, selection::leads_to},
     workload::template::template_of,
 };
 use api::{
@@ -32,6 +32,7 @@ const DNS_DELAY: Span = Span::millis(1_250);
 /// seconds, so it also keeps an answer for up to 2 s.
 const WATCHER_DELAY: Span = Span::seconds(3);
 /// The time for which a site's visitors may still fetch the scripts and styles of a page that a replaced version has served.
+/// It takes the place of the other delays, so it must not be shorter than they are.
 const ASSETS_DELAY: Span = Span::seconds(3);
 
 /// The draining instances of one job that must stop receiving traffic, and how long to wait for that.
@@ -68,12 +69,12 @@ pub fn withdrawals(state: &ClusterState, known: &BTreeSet<InstanceId>) -> Vec<Wi
                 && !plan.placements.in_slot(old.slot).iter().any(|one| one.wanted == Wanted::Run)
         };
         let others_serve = plan.placements.iter().any(|one| one.wanted == Wanted::Run && state.is_ready(one));
-        let delay = if !others_serve || !has_frontend && draining.iter().all(stops_first) {
+        let delay = if draining.iter().any(|one| is_replaced_version(plan, one)) && has_serving_site(state, spec) {
+            ASSETS_DELAY
+        } else if !others_serve || !has_frontend && draining.iter().all(stops_first) {
             Span::default()
         } else if has_watchers(state, spec) {
             WATCHER_DELAY
-        } else if draining.iter().any(|one| is_replaced_version(plan, one)) && has_site(state, &spec.name) {
-            ASSETS_DELAY
         } else {
             DNS_DELAY
         };
@@ -93,10 +94,11 @@ fn is_replaced_version(plan: &JobPlan, draining: &Placement) -> bool {
     !plan.placements.iter().any(|one| one.wanted == Wanted::Run && one.revision == draining.revision)
 }
 
-/// Whether a site's backend names the job.
-fn has_site(state: &ClusterState, job: &Name) -> bool {
+/// Whether a site's backend leads to the job and still has members, which may be the instances of another job.
+fn has_serving_site(state: &ClusterState, job: &JobSpec) -> bool {
+    let resolver = Resolver::new(state);
     let mut all = state.records.of_kind(Kind::Webserver).flat_map(|record| backends::record_backends(record));
-    all.any(|backend| backends::named_workload(state, &backend) == Some(job))
+    all.any(|backend| leads_to(state, &backend, job) && !resolver.members(&backend).is_empty())
 }
 
 fn address_of(state: &ClusterState, spec: &JobSpec, placement: &Placement) -> Option<Ipv4Addr> {

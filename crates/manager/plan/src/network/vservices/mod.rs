@@ -6,4 +6,4 @@ pub(crate) mod tracker;
 
 pub use allocation::{allocate, port_obstacle};
 pub use selection::{Endpoint, endpoints};
-pub(crate) use selection::{Labels, instance_name, routes_to_job};
+pub(crate) use selection::{Labels, instance_name, may_select, routes_to_job, selects_instance};

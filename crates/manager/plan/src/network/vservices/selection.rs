@@ -2,7 +2,10 @@
 
 use crate::{
     planner::cluster_view::{ClusterView, ObservedState},
-    workload::{Workload, template::templates},
+    workload::{
+        Workload,
+        template::{template_of, templates},
+    },
 };
 use api::{
     ClusterState, Name, Timestamp,
@@ -12,7 +15,7 @@ use api::{
         Vservice,
         vservice::{INSTANCE_LABEL, JOB_LABEL},
     },
-    spec::{InstanceLabels, NetworkMode, PodTemplate},
+    spec::{InstanceLabels, JobSpec, NetworkMode, PodTemplate},
 };
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -56,7 +59,7 @@ pub(super) fn candidates<'a>(state: &'a ClusterState, project: ProjectId, spec: 
 
 /// Whether any revision of a workload has the labels that a service selects. The containers of resources are never selected,
 /// because a resource decides itself where it can be reached.
-pub(super) fn may_select(state: &ClusterState, spec: &Vservice, owner: Owner<'_>) -> bool {
+pub(crate) fn may_select(state: &ClusterState, spec: &Vservice, owner: Owner<'_>) -> bool {
     let has_labels = match owner {
         Owner::Job(name) => state.jobs.get(name).is_some_and(|job| {
             let mut changes = job.relabelled.iter().map(Some).chain([None]);
@@ -76,6 +79,14 @@ fn selects(spec: &Vservice, labels: Labels<'_>, name: Option<&str>) -> bool {
     selector.0.iter().all(|requirement| match requirement.key.as_str() {
         INSTANCE_LABEL => name.is_none() || requirement.accepts(name),
         key => requirement.accepts(labels.get(key)),
+    })
+}
+
+/// Whether a service selects an instance of a job, even if that instance is no longer meant to run.
+pub(crate) fn selects_instance(state: &ClusterState, spec: &Vservice, job: &JobSpec, placement: &Placement) -> bool {
+    let owner = Owner::Job(&job.name);
+    template_of(job, placement.revision).is_some_and(|template| {
+        selects(spec, Labels::of(state, owner, template, placement), Some(&instance_name(owner, template, placement)))
     })
 }
 

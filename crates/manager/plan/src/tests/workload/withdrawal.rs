@@ -10,7 +10,7 @@ use crate::{
 use api::{
     Name, Span,
     plan::{Placement, RolloutState, Wanted},
-    resource::{Lb, Record, Spec},
+    resource::{Lb, Record, Spec, vservice::JOB_LABEL},
 };
 use proptest::prelude::*;
 use serde_json::json;
@@ -67,6 +67,21 @@ fn a_replaced_version_behind_a_site_waits_for_the_assets_of_its_pages() {
         world.change("web", |job| (job.update.parallel, job.update.monitor) = (Some(2), Some(Span(0))));
         world.run(script);
         assert_eq!(first_withdrawal(&mut world), Some((6_000, delay)), "{script}");
+    }
+}
+
+#[test]
+fn the_last_instance_of_a_job_waits_for_its_assets_if_another_job_serves_the_site() {
+    for (jobs, delay) in [(json!(["web", "stable"]), 3_000), (json!(["web"]), 0)] {
+        let mut world = three_servers("job web 1\njob stable 1\nsettle");
+        let service = json!({"selector": [{"key": JOB_LABEL, "values": jobs}], "ports": [{"port": 80}]});
+        let sites = json!({"a.example": {"backend": "vservice::front:80"}});
+        let server = json!({"server": "s1", "image": {"name": "nginx"}, "sites": sites});
+        for (kind, spec) in [("vservice", service), ("webserver", server)] {
+            add_record(&mut world, api::json::from_value(json!({"kind": kind, "spec": spec})).unwrap());
+        }
+        world.run("scale web 0");
+        assert_eq!(first_withdrawal(&mut world).map(|(_, wait)| wait), Some(delay), "{jobs}");
     }
 }
 

@@ -5,6 +5,7 @@ pub(crate) mod autoscaled;
 pub(crate) mod guarded;
 pub(crate) mod missing;
 mod registered;
+pub(crate) mod selection;
 
 use crate::{
     network::{
@@ -116,8 +117,7 @@ impl<'a> Resolver<'a> {
         // If a job has the same name as the container that it was created from, the job wins.
         let workload =
             Workload::find(self.state, Owner::Job(&name)).or_else(|| Workload::find(self.state, Owner::Container(&name)))?;
-        let offered = workload.offers().services.values().next().map(|offer| offer.port);
-        let port = port.or(offered).or(workload.template().publish.first().map(|port| port.container)).unwrap_or(80);
+        let port = workload_port(workload, port);
         let at = |placement: &Placement| {
             Some(SocketAddrV4::new(address(self.state, workload.template_of(placement)?, placement)?, port))
         };
@@ -128,6 +128,12 @@ impl<'a> Resolver<'a> {
         let placed = instance_at(self.state, self.view().placements(), address);
         !placed.is_some_and(|placed| is_routable(self.view(), &placed.placement)) && is_container_address(self.state, address)
     }
+}
+
+/// Returns the port of a backend that names a job or container: its own, or else the default of [`BackendTarget::Job`].
+fn workload_port(workload: Workload<'_>, port: Option<u16>) -> u16 {
+    let offered = workload.offers().services.values().next().map(|offer| offer.port);
+    port.or(offered).or(workload.template().publish.first().map(|port| port.container)).unwrap_or(80)
 }
 
 /// Whether a backend may have other members in the state `new` than in `old`, for a reason other than records and servers.
