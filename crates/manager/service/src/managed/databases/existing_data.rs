@@ -4,8 +4,8 @@ use crate::storage::database_volumes::Leftovers;
 use api::{ClusterState, Error, Name, Result, primitives::name::database_volume, resource::Db, view::SummaryLine};
 use cluster::CachedState;
 
-/// Fails if a new instance would start empty or with an older copy, or if its replica would replace newer data. A copy is accepted
-/// if the servers with newer data are lost. Returns the lines for the summary. `before` is the spec of an instance that exists.
+/// Fails if a new instance would start empty or with an older copy, or if its replica would replace newer data. Returns the lines
+/// for the summary. `before` is the spec of an instance that exists.
 pub fn check_existing_data(cached: &CachedState, name: &Name, before: Option<&Db>, db: &Db) -> Result<Vec<SummaryLine>> {
     let mut lines = if before.is_none() { check_new(name, db, &Leftovers::find(cached, name))? } else { Vec::new() };
     lines.extend(super::kept_users::describe(&cached.state, name, db));
@@ -32,28 +32,28 @@ fn check_new(name: &Name, db: &Db, left: &Leftovers) -> Result<Vec<SummaryLine>>
     if !left.servers.contains(server) {
         return Err(data_elsewhere(name, left));
     }
-    let newer: Vec<&Name> = left.ranked.iter().take_while(|other| *other != server).collect();
-    if let Some(newest) = newer.iter().find(|other| !left.lost.contains(**other)) {
+    if let Some(newest) = left.ranked.first().filter(|newest| *newest != server) {
         let error = format!("the newest data of an earlier {name} is on {newest}, and {server} has an older copy: use {newest}");
-        let hint = format!("to start from the copy, delete the newest data: roost volume delete {volume} --server {newest}");
-        return Err(Error::conflict(error).hint(hint));
+        return Err(if left.lost.contains(newest) {
+            let hint = format!("to give up its data and start from the copy, remove the server: roost server delete {newest}");
+            Error::conflict(error).detail(format!("{newest} does not answer")).hint(hint)
+        } else {
+            let hint = format!("to start from the copy, delete the newest data: roost volume delete {volume} --server {newest}");
+            Error::conflict(error).hint(hint)
+        });
     }
-    let is_ranked = left.ranked.contains(server);
-    let may_be_newer = |other: &&Name| *other != server && left.servers.contains(*other) && (!is_ranked || newer.contains(other));
+    // Without a record of the last primary, any server may have the newest data.
+    let may_be_newer = |other: &&Name| *other != server && left.servers.contains(*other) && left.ranked.is_empty();
     if let Some(replica) = db.replica.as_ref().filter(may_be_newer) {
         let error = format!("{replica} may have newer data of an earlier {name} than {server}, and a replica would replace it");
         let hint = format!("add {name} without a replica, check its data, and then run: roost db replica {name} {replica}");
         return Err(Error::conflict(error).hint(hint));
     }
     let warnings = left.servers.iter().filter(may_be_newer).map(|other| {
-        if newer.contains(&other) {
-            format!("{other} has the newest data of {name}, but does not answer. The copy on {server} may lack the last writes")
-        } else {
-            format!(
-                "{other} has a volume {volume} too. If the last primary ran there, the data on {server} is older: \
-                 delete {name} and its volume on {server}, and add it on {other}"
-            )
-        }
+        format!(
+            "{other} has a volume {volume} too. If the last primary ran there, the data on {server} is older: \
+             delete {name} and its volume on {server}, and add it on {other}"
+        )
     });
     let taken_over = format!("{name} takes over the {} data in volume {volume}, if there is any", db.engine.as_str());
     Ok([taken_over.into()].into_iter().chain(warnings.map(SummaryLine::warning)).collect())
@@ -69,11 +69,9 @@ fn data_elsewhere(name: &Name, left: &Leftovers) -> Error {
     if !left.lost.contains(first) {
         return error.hint(format!("to start empty, delete the data on {all}: roost volume delete {volume} --server {first}"));
     }
-    let error = error.detail(format!("{first} does not answer"));
-    match left.ranked.iter().chain(&left.servers).find(|other| !left.lost.contains(*other)) {
-        Some(copy) => error.hint(format!("to start from an older copy, use {copy}")),
-        None => error.hint(format!("to give up its data, remove the server: roost server delete {first}")),
-    }
+    error
+        .detail(format!("{first} does not answer"))
+        .hint(format!("to give up its data, remove the server: roost server delete {first}"))
 }
 
 #[cfg(test)]
@@ -95,13 +93,12 @@ mod tests {
     }
 
     #[test]
-    fn only_the_newest_data_that_can_be_reached_is_accepted() {
+    fn only_the_newest_data_is_accepted_even_if_its_server_is_lost() {
         assert_eq!(check("s2 s3", "", "s2", Some("s1")), Ok(0));
         assert!(check("s2 s3", "", "s3", None).unwrap_err().ends_with("use s2"));
         assert!(check("s2 s3", "", "s4", None).unwrap_err().contains("is on s2:"));
-        assert_eq!(check("s2 s3", "s2", "s3", None), Ok(1));
-        assert!(check("s2 s3", "s2", "s1", None).unwrap_err().ends_with("use s3"));
-        assert!(check("s2 s3", "s2", "s3", Some("s2")).unwrap_err().contains("a replica would replace it"));
+        assert!(check("s2 s3", "s2", "s3", None).unwrap_err().ends_with("use s2"));
+        assert!(check("s2 s3", "", "s1", None).unwrap_err().ends_with("use s2"));
     }
 
     #[test]

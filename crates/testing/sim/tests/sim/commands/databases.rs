@@ -162,13 +162,15 @@ fn the_copy_of_a_replica_is_used_once_the_newest_data_is_deleted() {
 }
 
 #[test]
-fn the_copy_of_a_replica_is_used_if_the_primarys_server_is_lost() {
+fn the_copy_of_a_replica_is_used_only_once_the_lost_server_of_the_primary_is_removed() {
     with_image(2, |lab| {
         leave_two_volumes(lab);
         lab.server("s2").power_off();
         let dry_run = format!("{ADD} --dry-run");
-        eventually(TIMEOUT * 6, "the server is lost", || lab.roost(&words(&dry_run)).code == 2);
-        assert_says(lab, ADD, 0, "s2 has the newest data of db, but does not answer");
+        eventually(TIMEOUT * 6, "the server is lost", || lab.roost(&words(&dry_run)).stderr.contains("s2 does not answer"));
+        fails(lab, ADD, 4, "roost server delete s2");
+        ok(lab, "server delete s2 --force");
+        assert_says(lab, ADD, 0, "db takes over the mysql data");
     });
 }
 
