@@ -40,10 +40,14 @@ async fn deploy(client: &Client, args: &AutopilotArgs) -> Result<u8> {
     }
     // A run that cannot be confirmed shows its plan like a dry run, and builds nothing.
     let may_apply = !args.dry_run && (args.yes || terminal::is_interactive());
-    let Gathered { name, request, building, may_be_stale, project } =
+    let Gathered { name, request, mut building, may_be_stale, project } =
         Box::pin(gather::gather(client, args, may_apply || args.export)).await?;
     let name = &name;
     let design: Design = client.post(&format!("{}/design", stack_client::path_of(name)), &request).await?;
+    if matches!(request.source, Some(autopilot::Source::App { .. })) {
+        // Only the design shows which Debian release the manager has chosen for each part.
+        building.retain(|image| design.objects.iter().any(|object| object.spec.to_string().contains(&format!("{image}\""))));
+    }
     let origin = StackOrigin { replace: args.name.is_some(), ..design.origin.clone() };
     if args.dry_run {
         output::print(&design.explanation)?;

@@ -132,6 +132,8 @@ fn an_app_from_packages_keeps_the_release_of_its_volumes() {
         let names = ok(lab, "image list -q").stdout;
         let newest = names.lines().find(|name| name.starts_with("app/httpd:")).unwrap();
         let oldest = newest.strip_suffix("-trixie").unwrap();
+        let planned = lab.roost(&["autopilot", "httpd", "--from", "packages", "--backup-to", "none", "--dry-run"]).assert_code(2);
+        assert!(!planned.to_string().contains("has to be built"), "{planned}");
         ok(lab, &format!("image tag tiny {oldest}"));
         // Release 0.2.0 left volumes without any record of their image.
         ok(lab, "volume add old.var.www.html --server s1");
