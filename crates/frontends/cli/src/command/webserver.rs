@@ -181,7 +181,8 @@ async fn set(client: &Client, args: &SetArgs) -> Result<u8> {
     match args.setting {
         Setting::Servers => placement::set_servers(client, which, &placement::parse_servers(&value)?, &args.change).await,
         Setting::Vip => {
-            placement::set_vip::<Webserver>(client, which, (&value, args.vip_provider.as_deref()), &args.change).await
+            let wanted = placement::VipSetting { value: &value, provider: args.vip_provider.as_deref() };
+            placement::set_vip::<Webserver>(client, which, wanted, &args.change).await
         }
         Setting::ProxyProtocolFrom => {
             let ranges = balancer_ranges(&args.value)?;

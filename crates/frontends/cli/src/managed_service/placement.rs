@@ -124,11 +124,19 @@ pub async fn set_image<S: MultiServerSpec>(
     Ok(0)
 }
 
-/// Adds the floating IP with the address `value` and an optional provider, or removes it if `value` is `none`.
+/// A floating IP as the user has typed it.
+#[derive(Clone, Copy)]
+pub struct VipSetting<'a> {
+    /// The address, or `none`.
+    pub value: &'a str,
+    pub provider: Option<&'a str>,
+}
+
+/// Adds, changes or removes a service's floating IP.
 pub async fn set_vip<S: MultiServerSpec>(
     client: &Client,
     which: ResourceRef<'_>,
-    (value, provider): (&str, Option<&str>),
+    VipSetting { value, provider }: VipSetting<'_>,
     change: &DryRunArgs,
 ) -> Result<u8> {
     let wrong = |_| Error::usage(format!("{value:?} is not a value for this setting: use an IP address or none"));

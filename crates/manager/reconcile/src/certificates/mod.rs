@@ -126,7 +126,10 @@ async fn renew(cluster: &Cluster, responders: &Responders, host: &str, acme: &Ac
                 own_address.map_or(Challenge::Http, Challenge::Responder)
             }
         };
-        order(cluster, &account, (host, acme), challenge).await
+        let issued = cluster.state().issued.get(host).filter(|issued| issued.url == acme.url).cloned();
+        let replaced = issued.as_ref().and_then(|issued| issued.tls.as_ref()).map(|tls| &*tls.certificate);
+        let (certificate, key) = account.order(host, challenge, replaced).await?;
+        checked_pair(cluster, host, certificate, &key)
     };
     let outcome = match attempt(false).await {
         Err(failure) if failure.error.kind == Kind::NotFound => attempt(true).await,
@@ -147,16 +150,9 @@ async fn renew(cluster: &Cluster, responders: &Responders, host: &str, acme: &Ac
     .await
 }
 
-async fn order(
-    cluster: &Cluster,
-    account: &Account,
-    (host, acme): (&str, &Acme),
-    challenge: Challenge<'_>,
-) -> Result<Tls, Failure> {
-    let state = cluster.state();
-    let replaced = state.issued.get(host).filter(|issued| issued.url == acme.url).and_then(|issued| issued.tls.as_ref());
-    let (certificate, key) = account.order(host, challenge, replaced.map(|tls| &*tls.certificate)).await?;
-    wire::certificates::site::check_pair(&certificate, &key)?;
+/// Checks the certificate that a CA has sent, and seals its key.
+fn checked_pair(cluster: &Cluster, host: &str, certificate: String, key: &str) -> Result<Tls, Failure> {
+    wire::certificates::site::check_pair(&certificate, key)?;
     if !wire::certificates::site::covers(&certificate, host) {
         return Err(Error::failed(format!("the CA sent a certificate that is not valid for {host}")).into());
     }

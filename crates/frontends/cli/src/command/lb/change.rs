@@ -164,7 +164,7 @@ pub async fn set(client: &Client, args: &SetArgs) -> Result<u8> {
         return placement::set_image::<Lb>(client, ResourceRef { kind: Kind::Lb, name }, &args.value, &args.change).await;
     }
     if args.setting == Setting::Vip {
-        let wanted = (args.value.as_str(), args.vip_provider.as_deref());
+        let wanted = placement::VipSetting { value: &args.value, provider: args.vip_provider.as_deref() };
         return placement::set_vip::<Lb>(client, ResourceRef { kind: Kind::Lb, name }, wanted, &args.change).await;
     }
     let code = managed_service::edit(client, ResourceRef { kind: Kind::Lb, name }, |spec| args.apply(spec), &args.change).await?;

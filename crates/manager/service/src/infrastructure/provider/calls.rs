@@ -18,16 +18,21 @@ use wire::{certificates::acme::DnsZone, identity::ClusterAuthority};
 
 /// The deadline of `describe`, for which a user waits.
 const DESCRIBE_TIMEOUT: Span = Span::seconds(20);
-/// The deadline of `assign`.
-const ASSIGN_TIMEOUT: Span = Span::seconds(30);
-/// The deadline of `add-txt`, which waits until the zone's name servers have the record.
-const ADD_RECORD_TIMEOUT: Span = Span::seconds(5 * 60);
-/// The deadline of `remove-txt`.
-const REMOVE_RECORD_TIMEOUT: Span = Span::seconds(60);
+const ASSIGN: Verb = Verb { name: "assign", limit: Span::seconds(30) };
+/// This verb waits until the zone's name servers have the record.
+const ADD_RECORD: Verb = Verb { name: "add-txt", limit: Span::seconds(5 * 60) };
+const REMOVE_RECORD: Verb = Verb { name: "remove-txt", limit: Span::seconds(60) };
 /// The time without proof of the leadership after which a running program is killed. It leaves room for slow commits.
 const UNCONFIRMED_MAX: Duration = Duration::from_secs(3);
 /// How often the leadership is examined while a program runs.
 const LEADERSHIP_INTERVAL: Duration = Duration::from_millis(100);
+
+/// A verb that changes something at a provider, with its deadline.
+#[derive(Clone, Copy)]
+struct Verb {
+    name: &'static str,
+    limit: Span,
+}
 
 /// The handle on the programs of providers. Cheap to clone.
 #[derive(Clone)]
@@ -77,7 +82,7 @@ impl ProviderPrograms {
             server: route.server.clone(),
             server_address: route.server_address,
         };
-        self.change(&route.provider, ("assign", ASSIGN_TIMEOUT), json!(request)).await
+        self.change(&route.provider, ASSIGN, json!(request)).await
     }
 
     /// Returns the DNS zones that a provider writes.
@@ -86,7 +91,7 @@ impl ProviderPrograms {
     }
 
     /// Runs a verb with its deadline, for as long as this manager leads.
-    async fn change(&self, provider: &str, (verb, limit): (&str, Span), input: Value) -> Result<(), Failure> {
+    async fn change(&self, provider: &str, Verb { name: verb, limit }: Verb, input: Value) -> Result<(), Failure> {
         let deposed = || Failure::new(format!("{verb}: this manager may no longer be the leader"));
         if self.cluster.is_read_only() || self.cluster.confirm_leadership().await.is_err() {
             return Err(deposed());
@@ -112,10 +117,10 @@ pub struct ChallengeZone {
 }
 
 impl ChallengeZone {
-    fn change(&self, call: (&'static str, Span), name: &str, value: &str) -> BoxFuture<'_, Result<()>> {
+    fn change(&self, verb: Verb, name: &str, value: &str) -> BoxFuture<'_, Result<()>> {
         let input = json!({ "name": name, "value": value });
         Box::pin(async move {
-            let changed = self.programs.change(&self.provider, call, input).await;
+            let changed = self.programs.change(&self.provider, verb, input).await;
             changed.map_err(|failure| Error::failed(format!("the provider {} fails: {}", self.provider, failure.message)))
         })
     }
@@ -123,10 +128,10 @@ impl ChallengeZone {
 
 impl DnsZone for ChallengeZone {
     fn add(&self, name: &str, value: &str) -> BoxFuture<'_, Result<()>> {
-        self.change(("add-txt", ADD_RECORD_TIMEOUT), name, value)
+        self.change(ADD_RECORD, name, value)
     }
 
     fn remove(&self, name: &str, value: &str) -> BoxFuture<'_, Result<()>> {
-        self.change(("remove-txt", REMOVE_RECORD_TIMEOUT), name, value)
+        self.change(REMOVE_RECORD, name, value)
     }
 }
