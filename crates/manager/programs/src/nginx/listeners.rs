@@ -38,7 +38,9 @@ impl Nginx<'_> {
         let default = if self.balancers.is_empty() { "default_server" } else { "default_server proxy_protocol" };
         match listener {
             Listener::Http => format!("{}{}", self.port, if self.plain_http2 { " http2" } else { "" }),
-            Listener::Https => "443 ssl http2".to_owned(),
+            Listener::Https if self.any_name => "443 ssl http2".to_owned(),
+            // The default server turns HTTP/2 on for the whole port. Nginx 1.25 would warn of the parameter once for each site.
+            Listener::Https => "443 ssl".to_owned(),
             Listener::DefaultHttp => format!("{} {default}", self.port),
             Listener::DefaultHttps => format!("443 ssl http2 {default}"),
         }
