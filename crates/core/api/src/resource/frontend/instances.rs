@@ -42,9 +42,6 @@ impl Webserver {
     }
 }
 
-/// The image name with which a request moves a web server or load balancer to the default image of the manager's release.
-pub const DEFAULT_IMAGE: &str = "@default";
-
 impl Spec {
     /// Returns the digest of the image of a web server's or load balancer's program.
     pub fn proxy_image(&self) -> Option<&str> {

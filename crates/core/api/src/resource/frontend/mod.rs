@@ -7,5 +7,7 @@ pub mod proxy;
 mod site_visitors;
 pub mod visitors;
 
-pub use instances::DEFAULT_IMAGE;
 pub use model::resource::https;
+
+/// The image name with which a request moves a web server or load balancer to the default image of the manager's release.
+pub const DEFAULT_IMAGE: &str = "@default";
