@@ -163,7 +163,7 @@ def delete(request):
     return {}
 
 
-def covers(text, address):
+def covers(text: str, address: str) -> bool:
     """Whether an address or subnet from the API includes an address. Older versions of hcloud omit the /64 of IPv6."""
     try:
         network = ipaddress.ip_network(f"{text}/64" if ":" in text and "/" not in text else text, strict=False)
@@ -172,10 +172,10 @@ def covers(text, address):
     return ipaddress.ip_address(address) in network
 
 
-def find_server(name, address):
+def find_server(name: str, address: str) -> dict:
     """Returns the server with this address. The name decides if none has it, or several do in different networks."""
 
-    def has_address(server):
+    def has_address(server: dict) -> bool:
         public = [(server["public_net"].get(family) or {}).get("ip") or "" for family in ("ipv4", "ipv6")]
         return any(covers(own, address) for own in public + [network["ip"] for network in server.get("private_net") or []])
 
@@ -188,7 +188,7 @@ def find_server(name, address):
     return found[0]
 
 
-def assign(request):
+def assign(request: dict) -> dict:
     server = find_server(request["server"], request["server_address"])
     floating = next((one for one in fetch("floating-ip", "list") if covers(one["ip"], request["address"])), None)
     if not floating:

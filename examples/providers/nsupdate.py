@@ -10,6 +10,10 @@ import re
 import subprocess
 import sys
 import time
+from collections.abc import Callable
+from typing import Any
+
+Document = dict[str, Any]
 
 PROTOCOL = 1
 # The time to live of a challenge, in seconds.
@@ -24,26 +28,26 @@ class Failure(Exception):
     """An error for the user."""
 
 
-def setting(name):
+def setting(name: str) -> str:
     if not os.environ.get(name):
         raise Failure(f"the manager's environment has no {name}")
     return os.environ[name]
 
 
-def split(server):
+def split(server: str) -> tuple[str, str]:
     """Splits HOST or HOST#PORT."""
     host, _, port = server.partition("#")
     return host, port or "53"
 
 
-def run(command, stdin=""):
+def run(command: list[str], stdin: str = "") -> subprocess.CompletedProcess[str]:
     try:
         return subprocess.run(command, input=stdin, capture_output=True, text=True, check=False)
     except OSError as error:
         raise Failure(f"cannot run {command[0]}: {error}") from error
 
 
-def records(server, name, kind):
+def records(server: str, name: str, kind: str) -> list[tuple[str, str]]:
     """Returns the owner and the data of the records of one type in a server's answer and authority."""
     host, port = split(server)
     options = ["+norecurse", "+noall", "+answer", "+authority", "+time=2", "+tries=1"]
@@ -51,7 +55,7 @@ def records(server, name, kind):
     return [(row[0], row[4]) for row in (line.split(maxsplit=4) for line in lines) if len(row) == 5 and row[3] == kind]
 
 
-def name_servers(name):
+def name_servers(name: str) -> list[str]:
     """Returns the servers that the CA may ask for a name."""
     if listed := os.environ.get("ROOST_NSUPDATE_WAIT_FOR", "").split():
         return listed
@@ -60,7 +64,7 @@ def name_servers(name):
     return [server for zone in zones for _, server in records(primary, zone, "NS")] or [primary]
 
 
-def update(action, request):
+def update(action: str, request: Document) -> None:
     name, value = request["name"], request["value"]
     # Both become part of a script for nsupdate.
     if not re.fullmatch(r"_acme-challenge(\.[\w-]+)+\.", name, re.ASCII) or not re.fullmatch(r"[\w-]+", value, re.ASCII):
@@ -72,7 +76,7 @@ def update(action, request):
         raise Failure(ended.stderr.strip() or f"nsupdate exited with {ended.returncode}")
 
 
-def describe(_request):
+def describe(_request: Document) -> Document:
     setting("ROOST_NSUPDATE_SERVER")
     if not os.access(setting("ROOST_NSUPDATE_TSIG_FILE"), os.R_OK):
         raise Failure("the file that ROOST_NSUPDATE_TSIG_FILE names cannot be read")
@@ -80,7 +84,7 @@ def describe(_request):
     return {"kinds": [], "can": ["dns_challenge"]}
 
 
-def add_txt(request):
+def add_txt(request: Document) -> Document:
     update("add", request)
     name, wanted = request["name"], f'"{request["value"]}"'
     behind, deadline = name_servers(name), time.monotonic() + PROPAGATION_S
@@ -91,15 +95,15 @@ def add_txt(request):
     return {}
 
 
-def remove_txt(request):
+def remove_txt(request: Document) -> Document:
     update("delete", request)
     return {}
 
 
-VERBS = {"describe": describe, "add-txt": add_txt, "remove-txt": remove_txt}
+VERBS: dict[str, Callable[[Document], Document]] = {"describe": describe, "add-txt": add_txt, "remove-txt": remove_txt}
 
 
-def main():
+def main() -> int:
     if len(sys.argv) != 2 or sys.argv[1] not in VERBS:
         print(f"the verb must be one of: {', '.join(VERBS)}", file=sys.stderr)
         return 3
