@@ -93,9 +93,9 @@ fn certificates_are_validated_and_visitors_are_seen_over_ipv6() {
     assert_visitor(&format!("--cacert {} --resolve a.example:443:[2001:db8::1] https://a.example", pebble.root));
     // A balancer without servers runs on one of them, and has its port on both.
     for (engine, port) in [("haproxy", 8001), ("nginx", 8002)] {
-        ok(lab, &format!("addlb {engine} -n {engine}-lb -b a.app:80 -p {port}:80"));
+        ok(lab, &format!("addlb {engine} -n {engine}-lb -u b.example -b a.app:80 -p {port}:80"));
         for server in [1, 2] {
-            assert_visitor(&format!("http://[2001:db8::{server}]:{port}"));
+            assert_visitor(&format!("-HHost:b.example http://[2001:db8::{server}]:{port}"));
         }
     }
 }

@@ -114,7 +114,8 @@ fn mariadb_restores_a_dump_of_mysql() {
     let db = Instance::new(lab, "mysql");
     assert_eq!(db.query("my_app", BERLIN_SUMMER), "2024-07-01 14:00:00");
     let restored = db.restore("my_app", MYSQL_9).assert_code(0);
-    assert!(restored.stderr.contains("bob@10.% with ann@%") && restored.stderr.contains("utf8mb4_0900_bin"), "{restored}");
+    // MariaDB 11.8 has the dump's collation, so that is not replaced.
+    assert!(restored.stderr.contains("bob@10.% with ann@%") && !restored.stderr.contains("utf8mb4_0900_bin"), "{restored}");
     assert_eq!(
         db.query("my_app", "SELECT HEX(b), HEX(l), s LIKE '%USE other;_DEFINER=`x`@`y` utf8mb4_0900%' FROM t"),
         "00FF0D0A275C1A80\tE9\t1"

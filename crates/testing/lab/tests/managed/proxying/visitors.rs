@@ -25,6 +25,7 @@ fn a_web_server_behind_haproxy_judges_the_address_in_the_proxy_protocol() {
     let defaults = "defaults\n mode tcp\n timeout connect 5s\n timeout client 20s\n timeout server 20s\n";
     std::fs::write(&config, [defaults, &listen(5080, 1080, "send-proxy"), &listen(5443, 1443, "send-proxy-v2")].concat())
         .unwrap();
+    lab.exec_on(OUTSIDE, &["sh", "-c", "echo 0 > /proc/sys/net/ipv6/conf/lo/disable_ipv6"]).run().assert_code(0);
     let _haproxy = lab.exec_on(OUTSIDE, &["/usr/sbin/haproxy", "-db", "-f", &config]).start();
     ok(lab, &format!("webserver set site proxy-protocol-from {}", setup.outside));
     ok(lab, "site add app.example -s --allow 127.0.1.0/24,::1 --deny 127.0.1.9");

@@ -5,10 +5,8 @@ use api::{
     Kind, Result,
     object::{ObjectMeta, site::SiteView},
 };
-use driver::DriverError;
 use http::Method;
 use serde_json::{Value, json};
-use std::sync::Arc;
 
 const BACKEND: &str = "192.0.2.9:80";
 
@@ -265,13 +263,13 @@ fn an_image_that_does_not_start_stops_at_the_first_server() {
         ok(lab, "webserver add s1 s2 -n edge --image tiny");
         lab.import("other");
         let (runtime, second) = (&lab.server("s1").fakes.runtime, lab.container("edge-s2").pid);
-        runtime.set_start_hook(Arc::new(|_| Err(DriverError::fatal("the image has no nginx"))));
+        runtime.set_immediate_exit(Some(127));
         let failed = lab.roost(&words("webserver set edge image other"));
-        let says = ["edge-s1 does not start", "has no nginx", "to go back: roost webserver set edge image tiny"];
+        let says = ["edge-s1", "127", "to go back: roost webserver set edge image tiny"];
         assert!(failed.code != 0 && says.iter().all(|part| failed.stderr.contains(part)), "{failed}");
         advance(TIMEOUT);
         assert_eq!(lab.container("edge-s2").pid, second);
-        runtime.set_start_hook(Arc::new(|_| Ok(())));
+        runtime.set_immediate_exit(None);
         ok(lab, "webserver set edge image tiny");
         assert!(lab.container("edge-s1").pid.is_some());
         assert_ne!(lab.container("edge-s2").pid, second);

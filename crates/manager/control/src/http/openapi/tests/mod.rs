@@ -52,7 +52,7 @@ fn schemas_have_their_types_names_and_descriptions() {
     for (name, schema) in document["components"]["schemas"].as_object().unwrap() {
         // The schema generator appends a number when two types have the same name.
         assert!(
-            name.chars().all(|c| c.is_ascii_alphabetic()) || name == "Ipv4Net" || name == "Ipv6Net",
+            name.replace("Ipv4", "").replace("Ipv6", "").chars().all(|c| c.is_ascii_alphabetic()),
             "two types are named alike: {name}"
         );
         let mut described = |at: &str, value: &Value| {
