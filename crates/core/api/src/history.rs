@@ -38,7 +38,7 @@ pub enum Metric {
     Sent,
     /// Requests per second.
     Requests,
-    /// Responses with a 5xx status per second.
+    /// Responses with a 5xx status, and requests that their visitors gave up on, per second.
     Errors,
     /// Seconds that a response takes.
     Latency,

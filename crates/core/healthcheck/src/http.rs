@@ -2,7 +2,10 @@
 
 use crate::Stream;
 use bytes::Bytes;
-use http::{HeaderMap, StatusCode};
+use http::{
+    HeaderMap, StatusCode,
+    header::{CONTENT_LENGTH, CONTENT_TYPE},
+};
 use http_body_util::{BodyExt as _, Full};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
@@ -63,7 +66,17 @@ pub fn request(
 /// Sends the request, and reads the response head and up to `max_body` bytes of the body.
 pub async fn send(stream: Box<dyn Stream>, request: Request, max_body: usize) -> Result<Response, String> {
     let mut stream = Recorder { stream, has_written: false, reader: None, first_line: None };
-    exchange(&mut stream, request, max_body).await.map_err(|error| error.to_string())
+    exchange(&mut stream, request, &|_| max_body).await.map_err(|error| error.to_string())
+}
+
+/// Like [`send`], but reads the body only if it is HTML or has a known length. Any other may be a stream that never ends.
+pub async fn page(stream: Box<dyn Stream>, request: Request, max_body: usize) -> Result<Response, String> {
+    let mut stream = Recorder { stream, has_written: false, reader: None, first_line: None };
+    let limit = |headers: &HeaderMap| {
+        let is_html = headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"text/html"));
+        if is_html || headers.contains_key(CONTENT_LENGTH) { max_body } else { 0 }
+    };
+    exchange(&mut stream, request, &limit).await.map_err(|error| error.to_string())
 }
 
 /// Sends the request, and returns the start of the response as soon as its first line is complete.
@@ -71,18 +84,23 @@ pub async fn send(stream: Box<dyn Stream>, request: Request, max_body: usize) ->
 /// The rest may be malformed or never arrive, as with `echo 'HTTP/1.1 200 OK' | nc -l`.
 pub async fn status_line(stream: Box<dyn Stream>, request: Request) -> Result<Vec<u8>, String> {
     let mut stream = Recorder { stream, has_written: false, reader: None, first_line: Some(Vec::new()) };
-    let response = exchange(&mut stream, request, 0).await;
+    let response = exchange(&mut stream, request, &|_| 0).await;
     match (stream.first_line.unwrap_or_default(), response) {
         (line, Err(error)) if line.is_empty() => Err(error.to_string()),
         (line, _) => Ok(line),
     }
 }
 
-async fn exchange(stream: &mut Recorder, request: Request, max_body: usize) -> hyper::Result<Response> {
+/// `body_limit` returns how many bytes to read of a response with these headers.
+async fn exchange(
+    stream: &mut Recorder,
+    request: Request,
+    body_limit: &(dyn Fn(&HeaderMap) -> usize + Sync),
+) -> hyper::Result<Response> {
     let (mut sender, connection) = http1::Builder::new().title_case_headers(true).handshake(TokioIo::new(stream)).await?;
     let response = async move {
         let (head, mut body) = sender.send_request(request).await?.into_parts();
-        let mut start = Vec::new();
+        let (mut start, max_body) = (Vec::new(), body_limit(&head.headers));
         while start.len() < max_body
             && let Some(Ok(frame)) = body.frame().await
         {

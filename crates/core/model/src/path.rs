@@ -83,6 +83,7 @@
 //! | `POST /v1/load` | a list of `resource::autoscaler::LoadQuery` → instance id → `resource::autoscaler::LoadReading` |
 //! | `GET /v1/metrics` | container metrics in the Prometheus text format |
 //! | `POST /v1/reach` | a list of `network::connectivity::ConnectivityProbe` → a list of `network::connectivity::Outcome` |
+//! | `POST /v1/visits`, `POST /v1/visitors:take` | `network::site_visits` |
 //! | `POST /v1/status` | → the ready instances on this server, for an agent that cannot reach a manager |
 //! | `GET /v1/ports` | → `report::HeldPort` of every port in use on the server itself |
 //! | `GET/DELETE /v1/blobs/{digest}` | bytes |

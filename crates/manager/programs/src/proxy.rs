@@ -67,7 +67,7 @@ impl Member {
 pub struct TrialCounters {
     /// The counter of all responses.
     pub responses: Name,
-    /// The counter of the responses with a status from 500.
+    /// The counter of the responses with a status from 500, and of the requests whose visitor left before the response.
     pub errors: Name,
 }
 

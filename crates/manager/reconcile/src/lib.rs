@@ -29,6 +29,7 @@ mod placements;
 mod rebalance;
 mod service_backends;
 mod services;
+mod site_checks;
 mod snapshots;
 mod tokens;
 mod trash;
@@ -57,6 +58,7 @@ pub fn start(all: &Services) {
     image_updates::start(scope, cluster, &all.image_updates());
     jobs::start(scope, cluster, &all.jobs);
     guards::start(scope, cluster, &all.traffic);
+    site_checks::start(scope, cluster, agents, &all.traffic);
     git::start(scope, cluster, all.autopilot());
     ingresses::start(scope, cluster, &all.manifests);
     manifests::start(scope, cluster, &all.manifests);

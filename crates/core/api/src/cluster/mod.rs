@@ -10,6 +10,7 @@ pub mod index;
 pub mod install;
 pub mod job_summary;
 mod manifests;
+pub mod site_health;
 pub mod slot_classes;
 pub mod sso;
 pub mod state;

@@ -102,6 +102,8 @@ pub struct ClusterState {
     /// Soft state: for each service that a load balancer or site uses as a backend, the addresses of its healthy instances in
     /// service discovery.
     pub registered: OrdMap<Name, Vec<SocketAddrV4>>,
+    /// Soft state: whether each site works for its visitors, by its stored name. A site without recent evidence is absent.
+    pub site_health: OrdMap<String, super::site_health::SiteHealth>,
     /// Soft state: the latest report of each server.
     pub reports: OrdMap<Name, Arc<Report>>,
     /// Soft state: whether each server is up.

@@ -13,6 +13,7 @@ pub mod policies;
 pub mod request_chain;
 pub mod request_counters;
 pub mod segment;
+pub mod site_visits;
 pub mod wireguard;
 
 /// The name of the default network, which containers join unless configured otherwise. It is built in and has no record.

@@ -56,6 +56,16 @@ pub enum ProblemCode {
     RolledBack,
     /// An instance or an upgrade waits for another object, or a standalone container for its lost server.
     Blocked,
+    /// A site's web server on `server` runs, but a request to it has the `outcome` of a failure.
+    WebServerFails,
+    /// Roost's request for the page `path` of a site has the `outcome` of a failure.
+    PageFails,
+    /// A request straight to one `backend` of a site has the `outcome` of a failure.
+    BackendFails,
+    /// The visitors of a site have left `count` of its last `total` requests after waiting for an answer.
+    RequestsAbandoned,
+    /// A site has answered `count` of its last `total` requests with a 5xx status.
+    RequestsFail,
     /// The data on `server` and the cluster's record of it disagree.
     DataConflict,
     /// The volume's server does not say what state the volume has.
@@ -134,6 +144,11 @@ impl ProblemCode {
             Self::Unplaced => restricted("it has no working server"),
             Self::RolledBack => restricted("its last upgrade failed"),
             Self::Blocked => restricted("it waits for another object"),
+            Self::WebServerFails => restricted("its web server on {server} {outcome}"),
+            Self::PageFails => restricted("its page {path} {outcome}"),
+            Self::BackendFails => restricted("{backend} {outcome}"),
+            Self::RequestsAbandoned => restricted("its visitors gave up waiting for {count} of the last {total} requests"),
+            Self::RequestsFail => restricted("{count} of its last {total} responses had a 5xx status"),
             Self::DataConflict => Definition {
                 template: "its data on {server} and the cluster's record disagree",
                 remedy: Some("roost cluster conflicts"),

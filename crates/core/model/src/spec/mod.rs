@@ -245,7 +245,10 @@ pub struct JobSpec {
     /// Whether the newest revision is rolled out without its guard, because it is a rollback.
     #[serde(default, skip_serializing_if = "is_default")]
     pub unguarded: bool,
-    /// The guard's verdict against the newest revision. The planner then rolls its upgrade back.
+    /// The start of the upgrade that must not pass its first batch, because the new instances have not answered their sites' pages.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub awaits_pages: Option<Timestamp>,
+    /// The verdict of a guard or of the sites' pages against the newest revision. The planner then rolls its upgrade back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub guard_failure: Option<GuardFailure>,
     /// The settings of the newest revision, if it was rolled back. The job then has those of the revision that runs.
@@ -282,6 +285,7 @@ impl JobSpec {
             paused: false,
             unmonitored: false,
             unguarded: false,
+            awaits_pages: None,
             guard_failure: None,
             failed_settings: None,
             created,

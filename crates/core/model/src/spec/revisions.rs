@@ -154,6 +154,6 @@ impl JobSpec {
         self.history.retain(|past| past.revision != revision);
         self.history.push(JobRevision { revision: self.revision, template: former, until: now, failed: has_failed, settings });
         (self.revision, self.paused, self.guard_failure) = (revision, false, None);
-        (self.unmonitored, self.unguarded) = (false, false);
+        (self.unmonitored, self.unguarded, self.awaits_pages) = (false, false, None);
     }
 }

@@ -89,7 +89,7 @@ fn scale(metric: Metric, highest: f64) -> (&'static str, String, f64) {
         Metric::Received => bytes("Network received", "/s"),
         Metric::Sent => bytes("Network sent", "/s"),
         Metric::Requests => ("Requests", "/s".to_owned(), 1.0),
-        Metric::Errors => ("Errors (5xx)", "/s".to_owned(), 1.0),
+        Metric::Errors => ("Errors", "/s".to_owned(), 1.0),
         Metric::Latency => ("Response time", "ms".to_owned(), 0.001),
     }
 }

@@ -54,6 +54,8 @@ pub struct Symptom {
     pub workload: Option<Name>,
     /// The problem that this one follows from.
     pub root: Option<AlertKey>,
+    /// When the problem began, if a check has seen it before the alerts did.
+    pub since: Option<Timestamp>,
     /// Effects that have no condition of their own.
     pub consequences: Vec<String>,
 }
@@ -82,7 +84,7 @@ pub struct Observations {
     pub probes: BTreeMap<Name, BTreeMap<SocketAddrV4, Outcome>>,
     /// The status of each database's replica, if it answered.
     pub replicas: BTreeMap<Name, Status>,
-    /// The responses, and the 5xx responses, of the last five minutes by the stored name of the site.
+    /// The responses, and the errors among them, of the last five minutes by the stored name of the site.
     pub responses: BTreeMap<String, (u64, u64)>,
 }
 

@@ -8,8 +8,10 @@ use crate::{
 use api::{
     ClusterState, Name, Span,
     alert::Condition,
+    cluster::site_health::{Extent, SiteHealth},
     network::connectivity::Outcome,
     object::{ObjectKind, ObjectRef, site},
+    problem::ProblemCode,
     project::{ProjectId, local_name},
     resource::{Backend, Kind, Record, Site, Spec, frontend::https::CertificateView, webserver::Destination},
     spec::Power,
@@ -50,8 +52,12 @@ pub(super) fn detect(inputs: &Inputs<'_>, found: &mut Detection) {
         let serves = own.iter().flat_map(|name| state.placements_named(name)).any(|(_, one)| state.is_ready(one));
         let front = Front { inputs, resolver, name: &record.name, broken: own.first().copied().filter(|_| !serves) };
         for (object, site) in record.site_objects() {
-            let down = front.outage(&object.name, site, found);
-            found.symptoms.extend(down.map(|symptom| (AlertKey::new(Condition::SiteDown, object.clone()), symptom)));
+            let key = AlertKey::new(Condition::SiteDown, object.clone());
+            let unanswered = unanswered(inputs, &key);
+            let since = unanswered.as_ref().and_then(|symptom| symptom.since);
+            let down = front.outage(&object.name, site, found).map(|symptom| Symptom { since, ..symptom }).or(unanswered);
+            found.unknown.extend((!state.site_health.contains_key(&object.name)).then(|| key.clone()));
+            found.symptoms.extend(down.map(|symptom| (key, symptom)));
             if !inputs.observed.responses.contains_key(&object.name) {
                 found.unknown.insert(AlertKey::new(Condition::SiteErrors, object.clone()));
             }
@@ -125,6 +131,22 @@ impl Front<'_> {
     }
 }
 
+/// Returns the outage of a site whose pages or visitors are not answered. A new leader does not know that a failing page used to
+/// work, so errors keep an alert firing.
+fn unanswered(inputs: &Inputs<'_>, key: &AlertKey) -> Option<Symptom> {
+    let fault = inputs.state.site_health.get(&key.object.name)?.fault()?;
+    if fault.extent == Extent::Errors && !(inputs.firing.contains(key) && fault.problem.code == ProblemCode::PageFails) {
+        return None;
+    }
+    let (host, workload) = (local_name(&key.object.name), fault.workloads.first());
+    let next = workload.map_or_else(|| format!("roost site show {host}"), |name| format!("roost why {name}"));
+    Some(Symptom {
+        workload: workload.cloned(),
+        since: Some(fault.since),
+        ..Symptom::new(fault.summary(host), fault.describe(), next)
+    })
+}
+
 fn errors(inputs: &Inputs<'_>, object: ObjectRef, site: &Site) -> Option<(AlertKey, Symptom)> {
     let key = AlertKey::new(Condition::SiteErrors, object);
     let host = local_name(&key.object.name);
@@ -139,10 +161,11 @@ fn errors(inputs: &Inputs<'_>, object: ObjectRef, site: &Site) -> Option<(AlertK
         backends(site).find_map(|backend| named_workload(inputs.state, &backend)).filter(|name| name.project() == key.project);
     let symptom = Symptom::new(
         format!("site {host} returns many errors"),
-        format!("{failed} of {all} responses in the last five minutes had a 5xx status"),
+        format!("{failed} of {all} responses in the last five minutes had a 5xx status or came too late"),
         workload.map_or_else(|| format!("roost site show {host}"), |name| format!("roost logs {name}")),
     );
-    Some((key, Symptom { workload: workload.cloned(), ..symptom }))
+    let since = inputs.state.site_health.get(&key.object.name).and_then(SiteHealth::fault).map(|fault| fault.since);
+    Some((key, Symptom { workload: workload.cloned(), since, ..symptom }))
 }
 
 fn certificate(inputs: &Inputs<'_>, view: &CertificateView) -> Option<(AlertKey, Symptom)> {

@@ -80,6 +80,7 @@ impl Tracker {
         for (key, symptom) in &found.symptoms {
             let watch = self.watch(key, inputs.now);
             watch.last_seen = inputs.now;
+            watch.first_seen = watch.first_seen.min(symptom.since.unwrap_or(inputs.now));
             let is_due = if firing.contains_key(key) {
                 inputs.now.since(watch.described) >= REFRESH
             } else {
@@ -209,7 +210,7 @@ fn first_line(text: &str) -> String {
 
 fn add_explanation(alert: &mut Alert, why: &Explanation) {
     // The last facts name the latest crash.
-    let facts = why.facts.iter().skip(why.facts.len().saturating_sub(MAX_FACTS));
+    let facts = why.facts.iter().skip(why.facts.len().saturating_sub(MAX_FACTS)).filter(|fact| **fact != alert.cause);
     let parts = [&alert.cause, &why.answer].into_iter().chain(facts).filter(|part| !part.is_empty());
     alert.cause = parts.map(|part| first_line(part)).collect::<Vec<_>>().join("; ");
     let skipped = why.last_lines.len().saturating_sub(MAX_LOG_LINES);

@@ -1,9 +1,13 @@
 //! Adds to `roost why` what is special about tasks, schedules, and stopped, held or global jobs.
 
 use super::why::{self, split_failure};
-use crate::diagnosis::failed_run;
+use crate::diagnosis::{self, failed_run};
 use crate::workload::{cron, slots::Slots, template::task_status};
-use api::{ClusterState, Result, Target, Timestamp, spec::JobSpec, view::Explanation};
+use api::{
+    ClusterState, Result, Target, Timestamp,
+    spec::JobSpec,
+    view::{Explanation, JobState},
+};
 use std::sync::Arc;
 
 /// Explains the state of a container, a job, one slot of a job (with or without an instance), or a server. Fails with `NotFound`
@@ -27,6 +31,9 @@ pub fn why(state: &ClusterState, target: &Target, now: Timestamp) -> Result<Expl
     let mut explanation = why::why(&seen, target, now)?;
     let hold = state.job_plans.get(&spec.name).and_then(|plan| plan.hold.as_ref());
     explanation.facts.extend(hold.map(|hold| format!("the upgrade to revision {} waits: {}", hold.revision, hold.reason)));
+    if spec.awaits_pages.is_some() && diagnosis::of_job(state, spec, now).state == JobState::Upgrading {
+        explanation.facts.push("the upgrade waits until the new version has answered the pages of its sites".to_owned());
+    }
     if spec.update.ordered {
         explanation.facts.push("the job is ordered, so an instance starts only when all lower ones are available".to_owned());
     }

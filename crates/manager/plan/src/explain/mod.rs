@@ -4,4 +4,5 @@
 pub(crate) mod job_kinds;
 pub(crate) mod path_check;
 pub mod service_chain;
+pub(crate) mod site_faults;
 pub mod why;

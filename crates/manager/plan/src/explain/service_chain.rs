@@ -16,6 +16,8 @@ use api::{
         connectivity::Outcome,
         request_chain::{Chain, Link, Part, Status, Vrrp},
     },
+    object::ObjectRef,
+    project::local_name,
     resource::{
         Backend, Db, Record, ResourceContainer, Site, Spec, Vip,
         frontend::{backend::BackendTarget, https::Frontend},
@@ -117,7 +119,19 @@ impl ChainBuilder<'_> {
                 .links
                 .extend(backends.iter().flat_map(|backend| self.backend_links(backend, &resolver.members(backend), found)));
         }
+        chain.links.extend(self.answer_links());
         chain
+    }
+
+    /// Returns a hop for each site that fails its visitors.
+    fn answer_links(&self) -> Vec<Link> {
+        let link = |(object, site): (ObjectRef, &Site)| {
+            let host = local_name(&object.name);
+            let is_asked = self.host.is_none_or(|asked| site.frontend(host).matches_host(asked));
+            let fault = self.state.site_health.get(&object.name).filter(|_| is_asked)?.fault()?;
+            Some(Link::new(Part::Answer, format!("to the visitors of {host}"), "").with_fault(Some(fault.describe())))
+        };
+        self.record.site_objects().filter_map(link).collect()
     }
 
     fn floating_ip_chain(&self, vip: &Vip, found: &ProbeResults) -> Chain {

@@ -17,5 +17,6 @@ mod random_histories;
 mod scheduler_properties;
 mod several_managers;
 mod simulation;
+mod site_health;
 mod traffic;
 mod workload;

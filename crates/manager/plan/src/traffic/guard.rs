@@ -34,22 +34,35 @@ impl Trial {
         [&self.old.responses, &self.old.errors, &self.new.responses, &self.new.errors].into_iter().cloned().collect()
     }
 
-    /// Returns why the new revision has failed the trial, if these readings show that.
-    pub fn failure(&self, readings: &CounterReadings) -> Option<String> {
+    /// Returns the responses of the old and of the new revision.
+    fn responses(&self, readings: &CounterReadings) -> [Responses; 2] {
         let sum = |name: &Name| {
             let total = readings.values().filter_map(|own| own.get(name.as_str())).fold(0, |sum, one| one.saturating_add(sum));
             u32::try_from(total).unwrap_or(u32::MAX)
         };
         // The two counters of a revision are flushed separately, so its errors may be ahead.
-        let [old, new] = [&self.old, &self.new]
-            .map(|side| Responses { all: sum(&side.responses).max(sum(&side.errors)), errors: sum(&side.errors) });
-        is_clearly_worse(old, new).then(|| {
-            format!(
-                "the new version answered {} of {} requests with a 5xx status, and the old one {} of {}",
-                new.errors, new.all, old.errors, old.all
-            )
-        })
+        [&self.old, &self.new]
+            .map(|side| Responses { all: sum(&side.responses).max(sum(&side.errors)), errors: sum(&side.errors) })
     }
+
+    /// Returns why the new revision has failed the trial, if these readings show that.
+    pub fn failure(&self, readings: &CounterReadings) -> Option<String> {
+        let [old, new] = self.responses(readings);
+        is_clearly_worse(old, new).then(|| compare(old, new))
+    }
+
+    /// Returns why the new revision must not pass yet: it has failed most of its few requests, and the old one none.
+    pub fn doubt(&self, readings: &CounterReadings) -> Option<String> {
+        let [old, new] = self.responses(readings);
+        (old.all > 0 && old.errors == 0 && new.errors > 1 && new.errors > new.all / 2).then(|| compare(old, new))
+    }
+}
+
+fn compare(old: Responses, new: Responses) -> String {
+    format!(
+        "the new version answered {} of {} requests with a 5xx status or too late, and the old one {} of {}",
+        new.errors, new.all, old.errors, old.all
+    )
 }
 
 /// Whether the new revision has more of the errors than its share of the requests explains. The evidence is the exponent of the

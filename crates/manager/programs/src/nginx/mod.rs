@@ -42,8 +42,8 @@ use visitors::AddressList;
 /// Directives that make Nginx close HTTP/1 keep-alive connections with `Connection: close` ahead of a reload. See `apply` in
 /// `control.sh`, and `$tick` in `common.conf`.
 const CLOSE_BEFORE_RELOAD: &str = "if (!-d steady/$tick) {\n    set $closing $close_if_http1;\n}\n";
-/// The directive that logs each request.
-const ACCESS_LOG: &str = "access_log /dev/stdout combined buffer=64k flush=1s;\n";
+/// The directive that logs each request of a visitor.
+const ACCESS_LOG: &str = "access_log /dev/stdout combined buffer=64k flush=1s if=$is_visitor;\n";
 /// The directive that loads a web server's sites. `control.sh` makes that file include `lua.conf`, or `plain.conf` in an image
 /// without Lua.
 const INCLUDE_SITES: &str = "include /dev/shm/routes.sites;\n";
@@ -186,7 +186,8 @@ impl<'a> Nginx<'a> {
 
     /// Generates the `access_log` directives that apply to every request. Only a web server logs responses for the history.
     fn logs(&self) -> String {
-        let responses = (!self.any_name).then(|| format!("access_log {RESPONSE_LOG} responses buffer=64k flush=1s;\n"));
+        let responses =
+            (!self.any_name).then(|| format!("access_log {RESPONSE_LOG} responses buffer=64k flush=1s if=$is_visitor;\n"));
         let trials = if self.uses_table { table::TRIAL_LOGS } else { "" };
         responses.unwrap_or_default() + trials + if self.log { ACCESS_LOG } else { "" }
     }

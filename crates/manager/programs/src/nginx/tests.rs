@@ -46,6 +46,11 @@ fn every_host_below_a_wildcard_with_a_certificate_has_its_own_https_server() {
 }
 
 #[test]
+fn the_logs_know_the_user_agent_of_checks() {
+    assert!(include_str!("common.conf").contains(&format!(" {} $is_remote;", api::network::site_visits::USER_AGENT)));
+}
+
+#[test]
 fn connections_are_shared_only_between_routes_that_verify_alike() {
     let member = Member::new("10.0.0.1:443".to_owned(), 1);
     let name = |scheme, options: &HttpOptions| {

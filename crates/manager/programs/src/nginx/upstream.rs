@@ -111,7 +111,7 @@ impl<'a> Upstream<'a> {
         for trial in trials {
             let is_own = |member: &Member| member.trial.as_ref() == Some(trial);
             all.push((&trial.responses, self.condition(&is_own, "$upstream_addr", "")));
-            all.push((&trial.errors, self.condition(&is_own, "$upstream_addr=$status", "=5..")));
+            all.push((&trial.errors, self.condition(&is_own, "$upstream_addr=$status", "=(?:5..|499)")));
         }
         all
     }

@@ -3,4 +3,5 @@
 pub mod databases;
 pub mod managed_services;
 pub mod provision;
+pub mod site_checks;
 pub mod sites;

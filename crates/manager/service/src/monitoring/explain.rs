@@ -56,6 +56,7 @@ impl Explainer {
         let explanation = plan::storage::shared::explain(&state, target, plan::why(&state, target, now))?;
         let mut explanation = self.autoscalers.explain(&state, target, explanation);
         explanation.problem = plan::diagnosis::problem_of(&state, target, now).map(Box::new);
+        let mut explanation = plan::with_site_faults(&state, target, explanation);
         explanation.facts.extend(wait.filter(|_| is_workload).map(|cause| format!("a change of its manifest waits: {cause}")));
         Ok(self.volumes.add_problems(&state, target, explanation))
     }

@@ -74,7 +74,7 @@ impl Traffic {
             .collect()
     }
 
-    /// Returns the responses and the 5xx responses of the last five minutes for each site, with one call to each server that serves
+    /// Returns the responses and the errors of the last five minutes for each site, with one call to each server that serves
     /// one. The key is the host name with the prefix of the site's project. A site is absent if none of its servers answered.
     pub async fn site_responses(&self, state: &ClusterState) -> BTreeMap<String, (u64, u64)> {
         let calls = sites_by_server(state).into_iter().map(|(server, sites)| async move {

@@ -21,6 +21,7 @@ mod project_logs;
 mod reachability;
 mod request_counters;
 mod shared_storage;
+mod site_visits;
 pub mod stream_limits;
 mod transfers;
 mod trash;
@@ -116,7 +117,7 @@ fn routes(engine: &Engine) -> Router {
         )
         .route(MANIFESTS, post(images::blobs::put_manifest))
         .merge(volumes::routes().merge(trash::routes()))
-        .merge(member::routes())
+        .merge(member::routes().merge(site_visits::routes()))
         .merge(binaries::routes())
         .merge(image_routes())
         .fallback(|request: Request| async move {

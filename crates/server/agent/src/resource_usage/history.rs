@@ -1,7 +1,7 @@
 //! The state that the recorders of the usage history share.
 
 use super::store::{Rows, Store};
-use model::InstanceId;
+use model::{InstanceId, network::site_visits::Visitors};
 use std::{collections::BTreeMap, path::Path, sync::Mutex};
 
 /// The stored history, and the measurements that wait for the next sample.
@@ -9,6 +9,8 @@ pub struct History {
     pub store: Store,
     /// The sites' responses since the last sample.
     pub responses: Mutex<Rows>,
+    /// The outcomes of the sites' requests since the manager last asked, by the stored name of the site.
+    pub visitors: Mutex<BTreeMap<String, Visitors>>,
     /// The last measured sizes, in bytes.
     pub sizes: Mutex<BTreeMap<Tree, u64>>,
 }
@@ -22,6 +24,6 @@ pub enum Tree {
 
 impl History {
     pub fn new(state_dir: &Path) -> Self {
-        Self { store: Store::new(state_dir), responses: Mutex::default(), sizes: Mutex::default() }
+        Self { store: Store::new(state_dir), responses: Mutex::default(), visitors: Mutex::default(), sizes: Mutex::default() }
     }
 }

@@ -8,6 +8,8 @@ pub mod samples;
 mod sizes;
 mod store;
 
+pub use responses::take_visitors;
+
 use crate::{engine::context::AgentContext, resource_usage::samples::UsageReading, volumes};
 use base::supervise::Scope;
 use model::{

@@ -8,6 +8,7 @@ use crate::engine::context::AgentContext;
 use base::{env::next_tick, rooted_dir::Root, supervise::Scope, sync::IgnorePoison as _};
 use model::{
     InstanceId,
+    network::site_visits::Visitors,
     object::{ObjectKind, ObjectRef},
     project::ProjectId,
     report::history::{RESPONSE_LOG, Row, SITES_COUNTED, WEBSERVER_FILE},
@@ -42,12 +43,18 @@ const SITES_MAX: usize = 2_048;
 const BUSY_RESPONSES: u32 = 1_000;
 /// The longest latency that is believed, in seconds.
 const LATENCY_MAX: f64 = 1e7;
+/// The status with which Nginx logs a request whose client left before the response began.
+const CLIENT_LEFT: &str = "499";
+/// The seconds from which a wait counts. A visitor that leaves earlier has changed its mind. It is just below a timeout of 2 s.
+const LONG_WAIT: f64 = 1.9;
+/// The most sites whose visitors are kept for the manager, which may not ask for a long time.
+const VISITED_SITES_MAX: usize = 4 * SITES_MAX;
 
 /// The responses of one site.
 #[derive(Debug, Default, PartialEq)]
 struct Tally {
     responses: u32,
-    errors: u32,
+    visitors: Visitors,
     seconds: f64,
     slowest: f64,
 }
@@ -75,12 +82,19 @@ pub fn collect(ctx: &AgentContext) -> u32 {
         match drain(&root) {
             Ok(sites) => {
                 count += sites.values().map(|tally| tally.responses).sum::<u32>();
+                add_visitors(&mut ctx.history.visitors.lock().ignore_poison(), project, &sites);
                 add(&mut rows, project, sites);
             }
             Err(error) => tracing::debug!(%id, %error, "cannot read a web server's responses"),
         }
     }
     count
+}
+
+/// Returns the outcomes of each site's requests since the last call.
+pub fn take_visitors(ctx: &AgentContext) -> BTreeMap<String, Visitors> {
+    collect(ctx);
+    std::mem::take(&mut *ctx.history.visitors.lock().ignore_poison())
 }
 
 /// Returns the running web servers with their projects. Users cannot give a container a generated file.
@@ -96,14 +110,29 @@ fn web_servers(ctx: &AgentContext) -> Vec<(InstanceId, ProjectId)> {
     own.map(|(id, desired)| (id, ProjectId::of(&desired.pod.display))).collect()
 }
 
-/// Adds the counts of a project's web server. Only one of the default project can have sites of other projects.
+/// Returns the stored name of a site in the log of a project's web server. Only one of the default project can have sites of other
+/// projects.
+fn stored_name(project: ProjectId, logged: &str) -> Option<String> {
+    // Nginx knows the site for all host names by a regular expression.
+    let name = logged.replace("~^", "*");
+    if project.is_default() { Some(name) } else { project.qualify(&name).ok() }
+}
+
+fn add_visitors(all: &mut BTreeMap<String, Visitors>, project: ProjectId, sites: &BTreeMap<String, Tally>) {
+    for (name, tally) in sites {
+        if let Some(name) = stored_name(project, name).filter(|name| all.len() < VISITED_SITES_MAX || all.contains_key(name)) {
+            all.entry(name).or_default().include(tally.visitors);
+        }
+    }
+}
+
+/// Adds the counts of a project's web server.
 fn add(rows: &mut Rows, project: ProjectId, sites: BTreeMap<String, Tally>) {
     rows.entry(SITES_COUNTED.to_owned()).or_default();
     for (name, tally) in sites {
-        // Nginx knows the site for all host names by a regular expression.
-        let name = name.replace("~^", "*");
-        let Ok(name) = (if project.is_default() { Ok(name) } else { project.qualify(&name) }) else { continue };
-        let cells = vec![(tally.responses as f32, 0.0), (tally.errors as f32, 0.0), (tally.seconds as f32, tally.slowest as f32)];
+        let Some(name) = stored_name(project, &name) else { continue };
+        let errors = tally.visitors.lost();
+        let cells = vec![(tally.responses as f32, 0.0), (errors as f32, 0.0), (tally.seconds as f32, tally.slowest as f32)];
         rows.entry(ObjectRef::new(ObjectKind::Site, name).path()).or_default().add(&Row { cells, ..Row::default() });
     }
 }
@@ -147,10 +176,22 @@ fn count_line(sites: &mut BTreeMap<String, Tally>, line: &[u8]) -> Option<()> {
     }
     let tally = sites.get_mut(name)?;
     tally.responses += 1;
-    tally.errors += u32::from(status.starts_with('5'));
+    tally.visitors.include(outcome(status, whole.parse().unwrap_or(seconds), headers.parse().ok()));
     tally.seconds += seconds;
     tally.slowest = tally.slowest.max(seconds);
     Some(())
+}
+
+/// Classifies a request by its status, its whole time, and the time until a backend's headers arrived, if they did.
+fn outcome(status: &str, whole: f64, headers: Option<f64>) -> Visitors {
+    let (is_failed, has_left) = (status.starts_with('5'), status == CLIENT_LEFT);
+    // A body that took long may have stalled until the visitor left, so it does not show that the site works.
+    let is_complete = headers.is_some_and(|headers| whole - headers < LONG_WAIT);
+    Visitors {
+        answered: u32::from(is_complete && !is_failed && !has_left),
+        failed: u32::from(is_failed),
+        abandoned: u32::from(has_left && whole >= LONG_WAIT),
+    }
 }
 
 #[cfg(test)]
@@ -184,8 +225,16 @@ mod tests {
         let (root, mut file) = log();
         let valid = "a 101 3600.000 0.250\na 200 9.000 -, 0.500\na 504 2.000 -\na 499 0.000 - : -\n";
         write!(file, "{}\n 404 0.000 -\na 200 NaN inf\na 200\n{valid}", "x".repeat(300_000)).unwrap();
-        let expected = Tally { responses: 4, errors: 1, seconds: 11.25, slowest: 9.0 };
+        let visitors = Visitors { failed: 1, ..Visitors::default() };
+        let expected = Tally { responses: 4, visitors, seconds: 11.25, slowest: 9.0 };
         assert_eq!(drain(root.path()).unwrap(), [("a".to_owned(), expected)].into());
+    }
+
+    #[test]
+    fn a_visitor_that_waited_in_vain_counts_and_the_web_servers_own_answers_do_not() {
+        let (root, mut file) = log();
+        writeln!(file, "a 200 0.010 0.009\na 499 3.001 -\na 499 0.200 -\na 301 0.000 -\na 200 5.000 0.001").unwrap();
+        assert_eq!(drain(root.path()).unwrap()["a"].visitors, Visitors { answered: 1, failed: 0, abandoned: 1 });
     }
 
     #[test]

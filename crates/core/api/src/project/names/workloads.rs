@@ -72,7 +72,7 @@ names! {
     ContainerRequest { spec; annotations, dry_run }
     JobSpec {
         name, template, history, placement, offers, run, failed_settings, claimed;
-        requests, relabelled, guard_failure, unguarded,
+        requests, relabelled, guard_failure, unguarded, awaits_pages,
         count, revision, update, follow, emptied, replaced, vip, task, schedule, timetable, stopped, paused, unmonitored, created
     }
     ClaimedVolumes { substitutes; unavailable, first_unclaimed }

@@ -170,7 +170,7 @@ impl Draft<'_> {
     /// Tracks how long all new instances have been healthy. Once that reaches the job's monitor time, sets the rollout's `proven`
     /// flag. `youngest` is the time at which the newest instance was placed.
     fn monitor_rollout(&mut self, now: Timestamp, youngest: Option<Timestamp>) {
-        let monitor = self.monitor_time();
+        let (monitor, awaits_pages) = (self.monitor_time(), self.awaits_pages());
         let Some(rollout) = self.plan.rollout.as_mut() else { return };
         let Some(youngest) = youngest else {
             rollout.healthy_since = None;
@@ -180,10 +180,15 @@ impl Draft<'_> {
         let since = rollout.healthy_since.filter(|since| *since > youngest).unwrap_or(now);
         rollout.healthy_since = Some(since);
         if since.after(monitor) <= now {
-            rollout.proven = true;
+            rollout.proven |= !awaits_pages;
         } else {
             self.wake_at(since.after(monitor));
         }
+    }
+
+    /// Whether the first batch must still answer the pages of the job's sites.
+    fn awaits_pages(&self) -> bool {
+        self.plan.rollout.as_ref().is_some_and(|rollout| !rollout.proven && self.spec.awaits_pages == Some(rollout.started))
     }
 
     /// Returns how long the instances that have started last are monitored. The first batch also serves its guard's trial.
@@ -215,7 +220,7 @@ impl Draft<'_> {
     fn has_monitor_elapsed(&self, now: Timestamp) -> bool {
         let monitor = self.monitor_time();
         let since = self.plan.rollout.as_ref().and_then(|rollout| rollout.healthy_since);
-        since.is_none_or(|since| since.after(monitor) <= now)
+        since.is_none_or(|since| since.after(monitor) <= now && !self.awaits_pages())
     }
 
     fn rollout_target(&self) -> Option<u32> {

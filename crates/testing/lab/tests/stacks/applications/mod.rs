@@ -1,6 +1,7 @@
 //! Tests of applications that are deployed from git, with the real `git` and a real web server.
 
 mod following;
+mod health;
 mod load;
 mod previews;
 mod pushes;

@@ -78,6 +78,21 @@ impl<'a> Selection<'a> {
     }
 }
 
+/// Returns the jobs whose instances a backend may select.
+pub(crate) fn jobs_behind<'a>(state: &'a ClusterState, backend: &Backend) -> Vec<&'a JobSpec> {
+    Selection::of(state, backend).map(|selection| selection.jobs(state)).unwrap_or_default()
+}
+
+/// Returns the instances of one of the [`jobs_behind`] a backend, each with the address at which the backend reaches it.
+pub(crate) fn instances_behind<'a>(
+    state: &'a ClusterState,
+    backend: &Backend,
+    job: &JobSpec,
+) -> Vec<(&'a Placement, SocketAddrV4)> {
+    let Some((selection, plan)) = Selection::of(state, backend).zip(state.job_plans.get(&job.name)) else { return Vec::new() };
+    plan.placements.iter().filter_map(|one| Some((one, selection.address(state, job, one)?))).collect()
+}
+
 /// Whether a backend names a job, or a service that may select its instances.
 pub(crate) fn leads_to(state: &ClusterState, backend: &Backend, job: &JobSpec) -> bool {
     Selection::of(state, backend).is_some_and(|selection| selection.includes(state, job))

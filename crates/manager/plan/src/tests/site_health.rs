@@ -1,0 +1,219 @@
+//! Tests of the checks of sites: which pages are requested, what the answers mean, and what is replaced or rolled back.
+
+use super::{
+    proxy_instances::{put, run},
+    simulation::{World, name, world},
+};
+use crate::site_health::{Findings, Monitor, PageTrial, TrialVerdict, upgrades_on_trial};
+use api::{
+    Span, Target,
+    cluster::site_health::{Extent, SiteHealth},
+    network::site_visits::{Answer, Visit, Visitors},
+    object::{ObjectKind, ObjectMeta, ObjectRef, Uid},
+    path::STATISTICS_PORT,
+    plan::RolloutState,
+    problem::ProblemCode,
+    resource::{Autoscaler, Record, Spec},
+    spec::GuardFailure,
+    stack::StackOrigin,
+};
+use serde_json::json;
+use std::{collections::BTreeMap, net::Ipv4Addr, sync::Arc};
+
+const SITE: &str = "shop.example";
+const OK: Answer = Answer::Status(200);
+const NOBODY: Visitors = Visitors { answered: 0, failed: 0, abandoned: 0 };
+const WAITING: Visitors = Visitors { abandoned: 3, ..NOBODY };
+const SERVED: Visitors = Visitors { answered: 9, ..NOBODY };
+
+/// A cluster with a site in front of Autopilot's job `web`, which needs the job `db`.
+struct Shop {
+    world: World,
+    monitor: Monitor,
+    /// The visits of the last round, without that of the web server itself.
+    visits: Vec<Visit>,
+}
+
+impl Shop {
+    fn new(count: u32) -> Self {
+        let mut world = world(&format!("server s1 8G 4\njob db 1\njob web {count} after=db monitor=10s"));
+        let object = ObjectRef::new(ObjectKind::Job, "web");
+        let mut metadata = ObjectMeta::new(&object, Uid::random([1; 16]), world.now);
+        metadata.annotations.insert(StackOrigin::ANNOTATION.to_owned(), "folder".to_owned());
+        world.state.metadata.insert(object.path(), Arc::new(metadata));
+        let spec = json!({"server": "s1", "image": {"name": "nginx"}, "sites": {"shop.example": {"backend": "job:web:80"}}});
+        put(&mut world, "webserver", "ws", spec).unwrap();
+        let mut shop = Self { world, monitor: Monitor::default(), visits: Vec::new() };
+        shop.round(NOBODY, &|_| OK);
+        shop
+    }
+
+    /// Runs one round, in which `page` gives the answer from an address. The web server's own address is the loopback address.
+    fn round(&mut self, visitors: Visitors, page: &dyn Fn(Ipv4Addr) -> Answer) -> Findings {
+        self.world.run("tick 10s");
+        let round = self.monitor.begin(&self.world.state, &BTreeMap::from([(SITE.to_owned(), visitors)]), self.world.now);
+        let is_page = |visit: &Visit| visit.to.port() != STATISTICS_PORT;
+        let all: Vec<Visit> = round.visits.iter().map(|one| one.visit.clone()).collect();
+        let answers: Vec<Answer> = all.iter().map(|visit| if is_page(visit) { page(*visit.to.ip()) } else { OK }).collect();
+        self.visits = all.into_iter().filter(is_page).collect();
+        let found = self.monitor.finish(&self.world.state, round, &answers);
+        self.world.state.site_health = found.health.clone();
+        found
+    }
+
+    /// Runs rounds, and returns the number of replacements.
+    fn rounds(&mut self, count: u32, visitors: Visitors, page: &dyn Fn(Ipv4Addr) -> Answer) -> usize {
+        (0..count).map(|_| self.round(visitors, page).replacements.len()).sum()
+    }
+
+    fn health(&self) -> Option<&SiteHealth> {
+        self.world.state.site_health.get(SITE)
+    }
+
+    fn fault(&self) -> Option<(ProblemCode, Extent)> {
+        self.health()?.fault().map(|fault| (fault.problem.code, fault.extent))
+    }
+
+    fn first_address(&self) -> Ipv4Addr {
+        self.world.plan("web").placements.iter().next().unwrap().address
+    }
+
+    /// Upgrades `web` as the manager does, with these answers of the old and the new version. Returns how the upgrade has ended.
+    fn upgrade(&mut self, old: Answer, new: Answer) -> Option<RolloutState> {
+        let (world, mut trial) = (&mut self.world, PageTrial::default());
+        world.run("upgrade web image=web:2\nlook");
+        for _ in 0..200 {
+            if let Some(upgrade) = upgrades_on_trial(&world.state).pop() {
+                let job = upgrade.job_on_trial(&world.state).unwrap().clone();
+                let is_new = |at: &Ipv4Addr| {
+                    world.plan("web").placements.iter().any(|one| one.address == *at && one.revision == job.revision)
+                };
+                let visits = trial.visits(&world.state, &job, world.now);
+                let answers: Vec<Answer> = visits.iter().map(|one| if is_new(one.visit.to.ip()) { new } else { old }).collect();
+                trial.record(&answers, world.now);
+                let verdict = trial.verdict(&job, None, world.now);
+                world.change("web", |job| {
+                    job.awaits_pages = (verdict == TrialVerdict::Wait).then_some(upgrade.started);
+                    if let TrialVerdict::Fail(message) = verdict {
+                        job.guard_failure = Some(GuardFailure { upgrade: upgrade.started, message });
+                    }
+                });
+            }
+            world.run("tick 1s\nlook");
+            if matches!(world.rollout("web"), Some(RolloutState::Done | RolloutState::RolledBack)) {
+                break;
+            }
+        }
+        world.rollout("web")
+    }
+}
+
+#[test]
+fn only_a_quiet_site_is_visited_and_through_its_web_server() {
+    let mut shop = Shop::new(2);
+    for _ in 0..4 {
+        shop.round(SERVED, &|_| OK);
+        assert!(shop.visits.is_empty() && shop.health() == Some(&SiteHealth::Working));
+    }
+    let mut visits = Vec::new();
+    for _ in 0..4 {
+        shop.round(NOBODY, &|_| OK);
+        visits.append(&mut shop.visits);
+    }
+    assert_eq!(visits.len(), 2);
+    assert!(visits.iter().all(|visit| visit.to.ip().is_loopback() && visit.request.host == SITE && visit.request.path == "/"));
+}
+
+#[test]
+fn a_job_that_may_sleep_is_never_visited_through_the_web_server_nor_without_visitors() {
+    let mut shop = Shop::new(1);
+    let (created, spec) =
+        (shop.world.now, Spec::Autoscaler(Autoscaler { zero_after: Some(Span::seconds(60)), ..Autoscaler::new(1, 5) }));
+    let rule =
+        Record { name: name("web"), generation: 1, created, changed: created, spec, image_changed: None, history: Vec::new() };
+    shop.world.state.records.insert(Arc::new(rule));
+    for _ in 0..4 {
+        shop.round(NOBODY, &|_| OK);
+        assert!(shop.visits.is_empty());
+    }
+    shop.round(WAITING, &|_| Answer::Silent);
+    assert_eq!(Vec::from_iter(shop.visits.iter().map(|visit| *visit.to.ip())), [shop.first_address()]);
+    run(&mut shop.world, "scale web 0");
+    shop.round(WAITING, &|_| OK);
+    assert!(shop.visits.is_empty() && shop.health() == Some(&SiteHealth::Unchecked));
+}
+
+#[test]
+fn a_hung_instance_is_replaced_and_a_successor_that_never_answers_is_not() {
+    let mut shop = Shop::new(1);
+    assert_eq!(shop.rounds(2, WAITING, &|_| Answer::Silent), 0);
+    assert_eq!(shop.fault(), Some((ProblemCode::PageFails, Extent::Down)));
+    let target: Target = "web".parse().unwrap();
+    let why =
+        crate::with_site_faults(&shop.world.state, &target, crate::why(&shop.world.state, &target, shop.world.now).unwrap());
+    assert_eq!(why.answer, "web runs, but site shop.example is down");
+    assert_eq!(why.facts[0], "its page / does not answer within 8s; web/1 on s1 does not answer within 8s");
+
+    let hung = shop.round(WAITING, &|_| Answer::Silent).replacements.remove(0);
+    shop.world.change("web", |job| job.replaced.push(hung.instance));
+    run(&mut shop.world, "");
+    assert_eq!(shop.rounds(10, WAITING, &|_| Answer::Silent), 0);
+    shop.round(SERVED, &|_| OK);
+    assert_eq!(shop.health(), Some(&SiteHealth::Working));
+}
+
+#[test]
+fn one_of_several_instances_is_replaced_but_none_if_all_fail_alike() {
+    let mut shop = Shop::new(3);
+    assert_eq!(shop.rounds(10, WAITING, &|_| Answer::Silent), 0);
+    let hung = shop.first_address();
+    assert_eq!(shop.rounds(1, WAITING, &|at| if at == hung { Answer::Silent } else { OK }), 1);
+    assert_eq!(shop.fault(), Some((ProblemCode::PageFails, Extent::PartlyDown)));
+}
+
+#[test]
+fn errors_and_the_outage_of_a_dependency_replace_nothing() {
+    let mut shop = Shop::new(1);
+    assert_eq!(shop.rounds(10, NOBODY, &|_| Answer::Status(500)), 0);
+    assert_eq!(shop.fault(), Some((ProblemCode::PageFails, Extent::Down)));
+    shop.world.run("sick db/1\nlook");
+    assert_eq!(shop.rounds(10, WAITING, &|_| Answer::Silent), 0);
+    let text = shop.health().and_then(SiteHealth::fault).unwrap().describe();
+    assert!(text.contains("db"), "{text}");
+}
+
+#[test]
+fn visitors_who_give_up_count_although_the_first_page_answers() {
+    let mut shop = Shop::new(1);
+    shop.round(WAITING, &|_| OK);
+    assert_eq!(shop.fault(), Some((ProblemCode::RequestsAbandoned, Extent::Down)));
+    shop.round(Visitors { abandoned: 3, answered: 100, failed: 0 }, &|_| OK);
+    assert_eq!(shop.health(), Some(&SiteHealth::Working));
+}
+
+#[test]
+fn one_error_or_a_silent_agent_leaves_the_health_unknown() {
+    let mut shop = Shop::new(1);
+    shop.rounds(2, NOBODY, &|_| Answer::Status(500));
+    assert_eq!(shop.health(), None);
+    let mut shop = Shop::new(1);
+    shop.rounds(5, NOBODY, &|_| Answer::Unknown);
+    assert_eq!(shop.health(), None);
+}
+
+#[test]
+fn a_version_must_answer_where_the_previous_one_did() {
+    let (done, rolled_back) = (Some(RolloutState::Done), Some(RolloutState::RolledBack));
+    let (error, moved, missing) = (Answer::Status(500), Answer::Status(302), Answer::Status(404));
+    for (old, new, expected) in [
+        (OK, moved, done),
+        (missing, Answer::Status(401), done),
+        (error, error, done),
+        (Answer::Unsupported, Answer::Unsupported, done),
+        (missing, error, rolled_back),
+        (OK, Answer::Silent, rolled_back),
+        (OK, Answer::Unknown, rolled_back),
+    ] {
+        assert_eq!(Shop::new(1).upgrade(old, new), expected, "{old}, then {new}");
+    }
+}
