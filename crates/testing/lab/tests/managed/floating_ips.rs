@@ -26,7 +26,7 @@ fn a_floating_ip_has_one_holder_through_server_failures() {
         &[
             ("addvip s2 s3 192.0.2.1", 2, "use a host address of 10.200.0.0/24"),
             ("addvip s2 s3 10.200.0.255", 2, "outside the subnets"),
-            ("addvip s2 s3 10.200.0.1", 4, "a machine has 10.200.0.1 already"),
+            ("addvip s2 s3 10.200.0.1", 4, "10.200.0.1 is the address of server s1"),
             ("addvip s1 s3 10.200.0.100", 4, "the floating IP of vip1"),
             ("addvip s2 s2 10.200.0.102", 2, "different servers"),
         ],

@@ -32,7 +32,7 @@ pub fn admit(state: &ClusterState, name: &Name, spec: Vip, before: Option<&Vip>)
         let error = Error::usage(format!("{name} cannot change between keepalived and a provider"));
         return Err(error.hint("remove the floating IP, and add it again"));
     }
-    if before.is_none() && spec.provider.is_some() {
+    if before.is_none() {
         check_outside_cluster(state, spec.address)?;
     }
     let others = state.records.all().filter(|record| before.is_none() || record.name != *name);
@@ -48,14 +48,15 @@ pub fn admit(state: &ClusterState, name: &Name, spec: Vip, before: Option<&Vip>)
     Ok(Vip { router, ..spec })
 }
 
-/// Rejects an address of a server or of the containers' range. The floating IP's servers could no longer reach it.
+/// Rejects an address of a server or of the containers' range. The floating IP's servers could no longer reach it. A probe does
+/// not show the address of a server that is off.
 fn check_outside_cluster(state: &ClusterState, address: IpAddr) -> Result<()> {
     if let Some(server) = state.servers.values().find(|server| server.address == address) {
         return Err(Error::conflict(format!("{address} is the address of server {}: choose a free address", server.name)));
     }
     match (address, &state.cluster) {
         (IpAddr::V4(own), Some(cluster)) if cluster.range.contains(&own) => {
-            Err(Error::usage(format!("{address} is in {}, the range of containers: use the provider's address", cluster.range)))
+            Err(Error::usage(format!("{address} is in {}, the range of containers: use an address outside it", cluster.range)))
         }
         _ => Ok(()),
     }
