@@ -267,14 +267,18 @@ impl Pods<'_> {
         Ok(found)
     }
 
-    /// Returns the pods in `wanted` with a link that is missing, detached from its bridge, down, or without its address.
+    /// Returns the pods in `wanted` with a link that is missing, down, detached, or without its address or its bridge's MTU.
     pub fn find_broken(&self, wanted: &BTreeMap<InstanceId, PodLink>) -> Result<Vec<PodLink>> {
         let links = self.netlink.links()?;
         let links: HashMap<&str, &Link> = links.iter().map(|link| (link.name.as_str(), link)).collect();
         let is_loose = |interface: &PodInterface<'_>| {
             let Some(bridge) = links.get(interface.bridge) else { return false };
             let is_on = |link: &Link| {
-                if interface.lan.is_some() { lan::has_parent(link, bridge) } else { link.master == Some(bridge.index) }
+                if interface.lan.is_some() {
+                    lan::has_parent(link, bridge)
+                } else {
+                    (link.master, link.mtu) == (Some(bridge.index), bridge.mtu)
+                }
             };
             links.get(interface.host.as_str()).is_none_or(|link| !link.up || !is_on(link))
         };
