@@ -20,6 +20,8 @@ pub enum Condition {
     QuorumLost,
     /// A server or its agent does not respond.
     ServerLost,
+    /// The containers of a server do not reach those of other servers, or lose packets on the way.
+    PathBroken,
     /// A site has no working backend or web server.
     SiteDown,
     /// A site answers many requests with a 5xx status.
@@ -44,9 +46,10 @@ pub enum Condition {
 }
 
 impl Condition {
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::QuorumLost,
         Self::ServerLost,
+        Self::PathBroken,
         Self::SiteDown,
         Self::SiteErrors,
         Self::CrashLoop,
@@ -63,6 +66,7 @@ impl Condition {
         match self {
             Self::QuorumLost => "quorum_lost",
             Self::ServerLost => "server_lost",
+            Self::PathBroken => "path_broken",
             Self::SiteDown => "site_down",
             Self::SiteErrors => "site_errors",
             Self::CrashLoop => "crash_loop",
@@ -83,7 +87,10 @@ impl Condition {
 
     /// Whether the condition is an outage, and not a warning of one.
     pub const fn is_critical(self) -> bool {
-        matches!(self, Self::QuorumLost | Self::ServerLost | Self::SiteDown | Self::SiteErrors | Self::CrashLoop)
+        matches!(
+            self,
+            Self::QuorumLost | Self::ServerLost | Self::PathBroken | Self::SiteDown | Self::SiteErrors | Self::CrashLoop
+        )
     }
 }
 

@@ -84,6 +84,8 @@
 //! | `GET /v1/metrics` | container metrics in the Prometheus text format |
 //! | `POST /v1/reach` | a list of `network::connectivity::ConnectivityProbe` → a list of `network::connectivity::Outcome` |
 //! | `POST /v1/visits`, `POST /v1/visitors:take` | `network::site_visits` |
+//! | `POST /v1/paths:test` | → a list of `network::paths::TestedPath` |
+//! | `POST /v1/routes:read` | → `network::paths::HostRoutes` |
 //! | `POST /v1/status` | → the ready instances on this server, for an agent that cannot reach a manager |
 //! | `GET /v1/ports` | → `report::HeldPort` of every port in use on the server itself |
 //! | `GET/DELETE /v1/blobs/{digest}` | bytes |

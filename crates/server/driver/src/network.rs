@@ -7,13 +7,14 @@ use model::{
         connectivity::{ConnectivityProbe, Outcome},
         dataplane::{Dataplane, PodLink},
         mesh::{OwnKeys, Rotation},
+        paths::HostRoutes,
         wireguard::PublicKey,
     },
     problem::Problem,
     report::HeldPort,
     spec::Protocol,
 };
-use std::{collections::BTreeSet, os::fd::OwnedFd, path::PathBuf};
+use std::{collections::BTreeSet, net::Ipv4Addr, os::fd::OwnedFd, path::PathBuf};
 
 /// The network namespace path for pods that use the server's own network.
 pub const OWN_NAMESPACE: &str = "/proc/self/ns/net";
@@ -63,10 +64,37 @@ pub trait Ports: Send + Sync {
     fn connections(&self, pid: u32) -> u32;
 }
 
+/// A series of pings from one of the server's own addresses.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Pings {
+    pub from: Ipv4Addr,
+    pub to: Ipv4Addr,
+    /// Whether the pings enter the tunnel of the default network, even if another route is preferred.
+    pub through_tunnel: bool,
+    /// The size of each packet in bytes, with its headers. A size above [`Replies::mtu`] is reduced to it.
+    pub sizes: Vec<u32>,
+}
+
+/// The result of a series of pings.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Replies {
+    /// The size in bytes of the largest ping that the route takes.
+    pub mtu: u32,
+    /// Whether each ping was answered, in the order of [`Pings::sizes`].
+    pub answered: Vec<bool>,
+}
+
 /// Uses the network as the server or one of its pods sees it.
 pub trait Reach: Send + Sync {
     /// Runs one reachability test, for at most two seconds.
     fn attempt(&self, attempt: &ConnectivityProbe) -> Outcome;
+
+    /// Sends all series at once, and waits up to a second for the replies. The result for a series is `None` if it is empty or
+    /// cannot be sent, for example because the server does not have its source address yet.
+    fn ping(&self, all: &[Pings]) -> Vec<Option<Replies>>;
+
+    /// Lists the destinations of the server's IPv4 routes in all tables, except Roost's own.
+    fn host_routes(&self) -> Result<HostRoutes>;
 
     /// Creates a non-blocking IPv4 TCP socket in a pod's network namespace. A driver whose pods have no real namespaces returns
     /// `None`, and the caller then uses a socket of its own.

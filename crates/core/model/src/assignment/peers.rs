@@ -27,6 +27,14 @@ impl Peers {
         self.all.iter().filter(|peer| Some(&peer.name) != self.excluded.as_ref())
     }
 
+    /// Returns each peer once, as a ring that starts `skip` places after the server with the number `own`. The list is in the
+    /// order of numbers, so finding the start does not read all of it.
+    pub fn ring(&self, own: u16, skip: usize) -> impl Iterator<Item = &Peer> {
+        let start = self.all.partition_point(|peer| peer.number <= own) + skip;
+        let (last, first) = self.all.split_at(start.checked_rem(self.all.len()).unwrap_or(0));
+        first.iter().chain(last).filter(|peer| Some(&peer.name) != self.excluded.as_ref())
+    }
+
     /// Whether the server is alone in the cluster.
     pub fn is_empty(&self) -> bool {
         self.iter().next().is_none()

@@ -108,7 +108,8 @@ impl Hop {
     }
 }
 
-/// The two ends of the path to check. If neither is set, all pairs of servers are checked.
+/// The two ends of the path to check. If neither is set, all pairs of servers are checked. If only `from` is set, that
+/// server runs its own test of the paths to other servers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Ends")]
 pub struct PathCheckQuery {

@@ -9,6 +9,7 @@ pub mod isolation;
 pub mod lan;
 pub mod mesh;
 pub mod network_type;
+pub mod paths;
 pub mod policies;
 pub mod request_chain;
 pub mod request_counters;

@@ -22,6 +22,12 @@ pub enum ProblemCode {
     NetworkFailed,
     /// A part of the network does not work, such as encryption, BGP or the protection against spoofing.
     NetworkDegraded,
+    /// No packet passes between the containers of `server` and those of `peers`. The path must carry `traffic`.
+    PathBlocked,
+    /// Large packets between `server` and `peers` are lost, because the path has the smaller `mtu`.
+    PathMtu,
+    /// Many packets of `traffic` between `server` and `peers` are lost.
+    PathLoss,
     /// A port is not published, because another program on the server uses it.
     PortTaken,
     /// The server cannot rotate its WireGuard key.
@@ -135,6 +141,19 @@ impl ProblemCode {
                 ..PUBLIC
             },
             Self::NetworkFailed => Definition { heading: "network: ", ..RESTRICTED },
+            Self::PathBlocked => Definition {
+                template: "containers on {server} do not reach those on {peers}: let {traffic} through between these servers, \
+                           both ways",
+                ..PUBLIC
+            },
+            Self::PathMtu => Definition {
+                template: "large packets between {server} and {peers} are lost, because the path has an MTU of {mtu}: raise it, \
+                           or give the interfaces of all servers that MTU",
+                ..PUBLIC
+            },
+            Self::PathLoss => {
+                Definition { template: "the network between {server} and {peers} has packet loss, for {traffic}", ..PUBLIC }
+            }
             Self::KeyRotationFailed => Definition { heading: "key rotation: ", ..RESTRICTED },
             Self::LeaseNotWritten => Definition { heading: "cannot write the lease of a volume: ", ..RESTRICTED },
             Self::RelayUnavailable => restricted("pods cannot reach the Kubernetes API through port {port}: {error}"),

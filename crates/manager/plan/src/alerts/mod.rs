@@ -2,6 +2,7 @@
 
 mod data;
 mod disks;
+mod paths;
 mod sites;
 mod tracker;
 mod workloads;
@@ -112,6 +113,7 @@ impl Inputs<'_> {
 pub fn detect(inputs: &Inputs<'_>) -> Detection {
     let mut found = Detection::default();
     workloads::detect(inputs, &mut found);
+    paths::detect(inputs, &mut found);
     sites::detect(inputs, &mut found);
     disks::detect(inputs, &mut found);
     data::detect(inputs, &mut found);

@@ -34,7 +34,7 @@ pub fn problem_of(state: &ClusterState, target: &Target, now: Timestamp) -> Opti
         return of_workload(&ClusterView::new(state, now), name, target.slot, MAX_DEPENDENCIES);
     }
     if state.servers.contains_key(name) {
-        return state.outage(name).or_else(|| state.reports.get(name)?.read_problems().into_iter().next());
+        return state.outage(name).or_else(|| crate::network::paths::server_problems(state, name).into_iter().next());
     }
     storage_problems(state, name).into_iter().next()
 }

@@ -60,7 +60,7 @@ pub fn path_checks(state: &ClusterState, ends: &PathCheckQuery) -> Result<Vec<Pa
             return Ok(pairs.map(|(from, to)| between_servers(state, from, to)).collect());
         }
         (Some(from), Some(to)) => (PathEnd::find(state, from)?, PathEnd::find(state, to)?),
-        _ => return Err(Error::usage("name two servers or containers, or none for all servers")),
+        _ => return Err(Error::usage("name two servers or containers, one server, or none for all servers")),
     };
     Ok([(&from, &to), (&to, &from)].into_iter().flat_map(|(from, to)| from.paths_to(state, to)).collect())
 }

@@ -424,6 +424,7 @@ fn explain_server(view: &ClusterView<'_>, index: usize) -> Explanation {
         lines.push(format!("{lone} of them are standalone containers, which a drain does not move"));
     }
     lines.extend(seen.report.into_iter().flat_map(|report| report.problems.iter().cloned()));
+    lines.extend(crate::network::paths::problems(view.state, name).iter().map(ToString::to_string));
     let uncordon = seen.spec.cordoned.then(|| format!("roost server uncordon {name}"));
     let fix = uncordon.or_else(|| seen.spec.draining.then(|| format!("roost server undrain {name}")));
     Explanation::new(format!("{name} {state}"), lines, fix)

@@ -13,6 +13,7 @@ pub mod key_rotation;
 pub(crate) mod lan;
 pub(crate) mod lease;
 pub(crate) mod mesh;
+pub mod paths;
 pub mod policies;
 pub mod port_ranges;
 pub(crate) mod published_ports;

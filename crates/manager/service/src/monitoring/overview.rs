@@ -120,7 +120,9 @@ pub fn summarise(state: &ClusterState, explainer: &Explainer, actor: &Actor, que
     });
     let mut servers: Vec<_> = survey.servers.iter().filter(|(name, _)| name.as_str().contains(&query.q)).collect();
     servers.sort_unstable_by_key(|&(name, tally)| {
-        let is_sound = tally.liveness == Liveness::Alive && tally.report.is_none_or(|report| report.problems.is_empty());
+        let is_sound = tally.liveness == Liveness::Alive
+            && tally.report.is_none_or(|report| report.problems.is_empty())
+            && plan::network::paths::problems(state, name).is_empty();
         (tally.liveness != Liveness::Lost, is_sound, tally.counts[0] == 0, *name)
     });
     let page = servers.iter().skip(query.offset).take(PAGE_ROWS).filter_map(|&(name, tally)| {

@@ -6,7 +6,7 @@ use crate::{
     files::projected,
     health::{self, service_status::ServiceChecks},
     manager::outage::withheld_backends::{PeerRecord, Withheld},
-    network::{dataplane, isolation, policies, stack_members::StackMembers},
+    network::{dataplane, isolation, paths::avoided::Avoided, policies, stack_members::StackMembers},
     pod::{
         Pod,
         boot_order::{self, BootEntry, PredecessorState},
@@ -20,7 +20,10 @@ use crate::{
 use driver::runtime::PodState;
 use model::{
     assignment::Assignment,
-    network::dataplane::{Dataplane, Segment},
+    network::{
+        dataplane::{Dataplane, Segment},
+        paths::Surroundings,
+    },
     plan::{Lease, Wanted},
     primitives::{
         name::{InstanceId, Name},
@@ -90,6 +93,10 @@ pub struct State {
     pub gate: VolumeGate,
     /// The backends that this server has removed from its routes and DNS answers while the manager is unreachable.
     pub withheld: Withheld,
+    /// The broken paths to other servers, and the routes of other programs.
+    pub surroundings: Surroundings,
+    /// The addresses behind the broken paths, which routes and DNS answers leave out.
+    pub avoided: Avoided,
     /// The responses of other servers during the current manager outage.
     pub peers: BTreeMap<Name, PeerRecord>,
     /// The pods on this server that resolve the names of a stack.

@@ -45,7 +45,7 @@ use http::request::Parts;
 use model::{
     cluster::managers::ManagerAddress,
     error::Error,
-    path::{BLOBS, INSTANCES, LOGS, MANAGER, MANIFESTS, PORTS, PREVIOUS_LOGS, REACH, REPORT, STATS, UPLOADS},
+    path::{BLOBS, INSTANCES, LOGS, MANAGER, MANIFESTS, PORTS, PREVIOUS_LOGS, REPORT, STATS, UPLOADS},
     primitives::name::{InstanceId, Name},
     reader::Reader,
     report::Report,
@@ -100,7 +100,7 @@ fn routes(engine: &Engine) -> Router {
         .route(model::path::SCRAPE, get(metrics::scrape))
         .route(PORTS, get(logs_and_stats::ports))
         .route(model::volume::shared_storage::CHECK_PATH, post(shared_storage::check))
-        .route(REACH, post(reachability::attempt))
+        .merge(reachability::routes())
         .route(MANAGER, post(manager_moved))
         .route(model::path::TRUST, get(trust::show).post(trust::renew))
         .route(REPORT, get(report))

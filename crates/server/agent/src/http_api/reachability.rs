@@ -1,11 +1,19 @@
-//! The API handler that tests network reachability. The manager calls it to find the broken hop on a network path.
+//! The API handlers that examine the network. The manager calls them to find a broken hop, and before it chooses a subnet.
 
 use super::AppState;
-use axum::extract::State;
+use crate::{
+    engine::context::AgentContext,
+    network::{host_routes, paths},
+};
+use axum::{Router, extract::State, routing::post};
 use base::supervise::Scope;
 use model::{
     error::Error,
-    network::connectivity::{ATTEMPTS_MAX, ConnectivityProbe, Outcome},
+    network::{
+        connectivity::{ATTEMPTS_MAX, ConnectivityProbe, Outcome},
+        paths::{HostRoutes, ROUTES_PATH, TEST_PATH, TestedPath},
+    },
+    path::REACH,
 };
 use std::sync::Arc;
 use wire::server::{ApiError, Body, Json};
@@ -13,8 +21,12 @@ use wire::server::{ApiError, Body, Json};
 /// The maximum number of concurrent attempts. Each unanswered attempt takes two seconds.
 const MAX_CONCURRENT: usize = 64;
 
+pub fn routes() -> Router<Arc<AgentContext>> {
+    Router::new().route(REACH, post(attempt)).route(TEST_PATH, post(test_paths)).route(ROUTES_PATH, post(read_routes))
+}
+
 /// Handles `POST /v1/reach`: runs the connection attempts and returns the outcome of each.
-pub async fn attempt(State(ctx): AppState, Body(attempts): Body<Vec<ConnectivityProbe>>) -> Result<Json<Vec<Outcome>>, ApiError> {
+async fn attempt(State(ctx): AppState, Body(attempts): Body<Vec<ConnectivityProbe>>) -> Result<Json<Vec<Outcome>>, ApiError> {
     if attempts.len() > ATTEMPTS_MAX {
         return Err(ApiError(Error::usage(format!("{} attempts are too many: at most {ATTEMPTS_MAX}", attempts.len()))));
     }
@@ -29,4 +41,15 @@ pub async fn attempt(State(ctx): AppState, Body(attempts): Body<Vec<Connectivity
         }
     }
     Ok(Json(outcomes))
+}
+
+/// Handles `POST /v1/paths:test`: tests the paths to some other servers, and returns the result of each.
+async fn test_paths(State(ctx): AppState) -> Result<Json<Vec<TestedPath>>, ApiError> {
+    let results = paths::test_now(&ctx).await;
+    results.map(Json).ok_or_else(|| ApiError(Error::failed(format!("{} has not set up its network yet", ctx.server))))
+}
+
+/// Handles `POST /v1/routes:read`: returns the routes that the next report has.
+async fn read_routes(State(ctx): AppState) -> Result<Json<HostRoutes>, ApiError> {
+    host_routes::refresh(&ctx).await.map(Json).map_err(|error| ApiError(Error::failed(error)))
 }

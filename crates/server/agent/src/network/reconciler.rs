@@ -123,6 +123,9 @@ impl Reconciler {
         if !state.withheld.is_empty() {
             state.withheld.filter_routes(&mut Arc::make_mut(&mut wanted).routes);
         }
+        if let Some(routes) = state.avoided.filter_routes(assignment, &wanted.routes) {
+            Arc::make_mut(&mut wanted).routes = routes;
+        }
         let fresh = |(made, at): &(Arc<Dataplane>, Instant)| {
             *made == wanted && base::env::timer().saturating_duration_since(*at) < REAPPLY_INTERVAL
         };

@@ -95,16 +95,18 @@ fn follow_demand(ctx: Arc<AgentContext>) -> impl Future<Output = Result<(), Stri
 }
 
 /// Gives the DNS server the assignment's records, with this server's pods in stacks and without the backends removed during an
-/// outage. The caller holds the state lock, so older records cannot overwrite newer ones, and no pod starts before its records are
-/// served. That is cheap, because the callback visits only the names that have changed.
+/// outage or behind a broken path. The caller holds the state lock, so older records cannot overwrite newer ones, and no pod
+/// starts before its records are served. That is cheap, because the callback visits only the names that have changed.
 pub fn publish(ctx: &AgentContext, state: &State) {
     let Some(assignment) = &state.assignment else { return };
     let clients = isolation::dns_clients(assignment, &state.project_pods(assignment));
-    let mut names = match (state.withheld.is_empty(), state.stack_members.is_empty() && clients.is_none()) {
+    let is_plain = state.stack_members.is_empty() && clients.is_none() && state.avoided.is_empty();
+    let mut names = match (state.withheld.is_empty(), is_plain) {
         (true, true) => return (ctx.drivers.names)(assignment),
         (true, false) => NameTable::clone(&assignment.names),
         (false, _) => state.withheld.filter_names(&assignment.names),
     };
+    state.avoided.filter_names(assignment, &mut names);
     names.clients = clients;
     state.stack_members.add_to(&mut names);
     (ctx.drivers.names)(&Assignment { names: Arc::new(names), ..Assignment::clone(assignment) });

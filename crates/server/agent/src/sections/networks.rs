@@ -6,11 +6,11 @@ use crate::{
         section::{Change, Progress, Section, Status, Task},
         state::State,
     },
-    network::{isolation, reconciler::Reconciler},
+    network::{isolation, paths, reconciler::Reconciler},
 };
 use model::{
     assignment::{Assignment, sections::NETWORKS},
-    network::mesh::KeyReport,
+    network::{mesh::KeyReport, paths::Surroundings},
     report::Report,
 };
 use std::sync::Arc;
@@ -25,7 +25,10 @@ impl Section for Networks {
     }
 
     fn start(&self, ctx: &Arc<AgentContext>) -> Vec<Task> {
-        vec![Task::new("dataplane", Arc::clone(&self.0).run(Arc::clone(ctx)))]
+        vec![
+            Task::new("dataplane", Arc::clone(&self.0).run(Arc::clone(ctx))),
+            Task::new("path tests", paths::run(Arc::clone(ctx))),
+        ]
     }
 
     fn changed(&self, ctx: &AgentContext, _state: &mut State, change: Change<'_>) {
@@ -51,6 +54,8 @@ impl Section for Networks {
         let observed = self.0.lock();
         report.keys = KeyReport { own: observed.keys, accepted };
         report.ports.clone_from(&observed.ports);
-        held_at.map_or(Progress::Applied, Progress::HeldAt).into()
+        let seen = Some(&state.surroundings).filter(|seen| **seen != Surroundings::default());
+        let progress = held_at.map_or(Progress::Applied, Progress::HeldAt);
+        Status { progress, observed: serde_json::to_value(seen).unwrap_or_default() }
     }
 }

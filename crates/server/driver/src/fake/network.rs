@@ -1,13 +1,17 @@
 //! In-memory fakes of the network drivers.
 
 use super::{Faults, lock};
-use crate::{DriverError, LinkKeys, Network, Ports, Reach, Result, network::OWN_NAMESPACE};
+use crate::{
+    DriverError, LinkKeys, Network, Ports, Reach, Result,
+    network::{OWN_NAMESPACE, Pings, Replies},
+};
 use model::{
     InstanceId,
     network::{
-        connectivity::{ConnectivityProbe, Outcome},
+        connectivity::{ConnectivityProbe, Outcome, ProbeKind},
         dataplane::{Dataplane, PodLink},
         mesh::{OwnKeys, Rotation},
+        paths::HostRoutes,
         wireguard::PublicKey,
     },
     problem::Problem,
@@ -16,9 +20,13 @@ use model::{
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
+    net::Ipv4Addr,
     path::PathBuf,
     sync::Mutex,
 };
+
+/// The MTU of every route, in bytes.
+const MTU: u32 = 1_450;
 
 /// A fake network that records the state it was asked to apply.
 #[derive(Default)]
@@ -26,6 +34,9 @@ pub struct FakeNetwork {
     /// The call log and injected faults, keyed by trait method name.
     pub faults: Faults,
     state: Mutex<State>,
+    /// The size of the largest packet that reaches a /24, by the first 24 bits of its addresses.
+    limits: Mutex<BTreeMap<u32, u32>>,
+    host_routes: Mutex<HostRoutes>,
 }
 
 #[derive(Default)]
@@ -48,6 +59,20 @@ impl FakeNetwork {
     /// Returns the existing pod links.
     pub fn links(&self) -> BTreeMap<InstanceId, PodLink> {
         lock(&self.state).pods.clone()
+    }
+
+    /// Drops the packets to the /24 around `to` that are larger than `bytes`. `None` removes the limit.
+    pub fn limit_packets(&self, to: Ipv4Addr, bytes: Option<u32>) {
+        lock(&self.limits).insert(to.to_bits() >> 8, bytes.unwrap_or(MTU));
+    }
+
+    fn limit(&self, to: Ipv4Addr) -> u32 {
+        lock(&self.limits).get(&(to.to_bits() >> 8)).copied().unwrap_or(MTU)
+    }
+
+    /// Sets the routes that the server has apart from Roost's.
+    pub fn set_host_routes(&self, routes: HostRoutes) {
+        *lock(&self.host_routes) = routes;
     }
 
     /// Sets the number of connections reported for a pod.
@@ -130,8 +155,20 @@ impl LinkKeys for FakeNetwork {
 }
 
 impl Reach for FakeNetwork {
-    fn attempt(&self, _: &ConnectivityProbe) -> Outcome {
-        Outcome::Fine
+    fn attempt(&self, probe: &ConnectivityProbe) -> Outcome {
+        if matches!(probe.what, ProbeKind::Connect(to) if self.limit(*to.ip()) == 0) { Outcome::Silent } else { Outcome::Fine }
+    }
+
+    fn ping(&self, all: &[Pings]) -> Vec<Option<Replies>> {
+        let replies = |pings: &Pings| {
+            let answered = pings.sizes.iter().map(|size| MTU.min(*size) <= self.limit(pings.to)).collect();
+            (!pings.sizes.is_empty()).then_some(Replies { mtu: MTU, answered })
+        };
+        all.iter().map(replies).collect()
+    }
+
+    fn host_routes(&self) -> Result<HostRoutes> {
+        Ok(lock(&self.host_routes).clone())
     }
 }
 

@@ -31,7 +31,7 @@ const SESSION_OPTIONS: &str = "  hold time 9;
 ";
 
 /// The route metric ("RS" in ASCII) that distinguishes the routes of Roost's BIRD from those of another BIRD.
-const METRIC: u32 = 0x5253;
+pub const METRIC: u32 = 0x5253;
 
 impl KernelNetwork {
     /// Runs BIRD with the configuration for the server's networks, or stops it if no network uses BGP. Returns the number of

@@ -2,17 +2,24 @@
 
 mod arp;
 mod ndp;
+mod pings;
+mod routes;
 
 pub use arp::connected_subnets;
 
 use crate::{
     KernelNetwork,
     error::{Error, Result},
+    kernel::netlink::Netlink,
     pods::namespace,
 };
+use driver::network::{Pings, Replies};
 use model::{
     InstanceId,
-    network::connectivity::{ConnectivityProbe, Outcome, ProbeKind},
+    network::{
+        connectivity::{ConnectivityProbe, Outcome, ProbeKind},
+        paths::HostRoutes,
+    },
 };
 use nix::sys::socket::{AddressFamily, SockFlag, SockProtocol, SockType, getsockopt, socket, sockopt};
 use std::{
@@ -43,6 +50,15 @@ impl driver::Reach for KernelNetwork {
                 .and_then(|file| namespace::run_inside(&file, || run_probe(&attempt.what))),
         };
         tried.unwrap_or_else(|error| Outcome::Refused(error.to_string()))
+    }
+
+    fn ping(&self, all: &[Pings]) -> Vec<Option<Replies>> {
+        pings::run(all)
+    }
+
+    fn host_routes(&self) -> driver::Result<HostRoutes> {
+        // On the shared socket, the start of a pod would wait for a long list of routes.
+        Ok(routes::of_host(&Netlink::open()?)?)
     }
 
     fn tcp_socket(&self, pod: InstanceId) -> driver::Result<Option<OwnedFd>> {

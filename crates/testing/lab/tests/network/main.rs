@@ -12,6 +12,7 @@ mod lan;
 mod many_networks;
 mod names_on_demand;
 mod nat;
+mod paths;
 mod policies;
 mod port_ranges;
 mod public_ipv6;

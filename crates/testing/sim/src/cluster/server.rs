@@ -79,12 +79,21 @@ pub fn facts() -> ServerFacts {
     }
 }
 
-/// Lets every connection test succeed. No machine answers for another address of the LAN, so every floating IP is free.
-struct EmptyLan;
+/// Leaves the connection tests to the fake network. No machine answers for another address of the LAN, so every floating IP is
+/// free.
+struct EmptyLan(Arc<FakeNetwork>);
 
 impl driver::Reach for EmptyLan {
     fn attempt(&self, probe: &ConnectivityProbe) -> Outcome {
-        if matches!(probe.what, ProbeKind::Neighbour(_)) { Outcome::Silent } else { Outcome::Fine }
+        if matches!(probe.what, ProbeKind::Neighbour(_)) { Outcome::Silent } else { self.0.attempt(probe) }
+    }
+
+    fn ping(&self, all: &[driver::network::Pings]) -> Vec<Option<driver::network::Replies>> {
+        self.0.ping(all)
+    }
+
+    fn host_routes(&self) -> driver::Result<api::network::paths::HostRoutes> {
+        self.0.host_routes()
     }
 }
 
@@ -121,7 +130,7 @@ impl Fakes {
             shared: Some(Arc::new(UnmountedStorage::default())),
             inspect: self.inspect.clone(),
             network: self.network.clone(),
-            reach: Arc::new(EmptyLan),
+            reach: Arc::new(EmptyLan(Arc::clone(&self.network))),
             keys: self.network.clone(),
             ports: self.ports.clone(),
             images: self.images.clone(),

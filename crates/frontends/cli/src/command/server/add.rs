@@ -3,6 +3,7 @@
 use super::{
     check::{self, Machine, MachineArgs},
     confirm::{self, ConfirmArgs},
+    paths,
     preflight::Step,
     role, server_path,
     software::{STEPS_SCRIPT, UNIT, sha256},
@@ -170,8 +171,8 @@ impl Installation<'_> {
         joined
     }
 
-    /// Waits for the server's first report, and then sets its labels. The server counts as added only when the manager has that
-    /// report, even if the scripts succeeded.
+    /// Waits for the server's first report, sets its labels, and tests its network. The server counts as added only when the
+    /// manager has that report and the test passes, even if the scripts succeeded.
     async fn finish(&self) -> Result<()> {
         let name = &self.args.machine.name;
         let late = Error::unreachable(format!("{name} has joined, but the manager has no report from it"));
@@ -181,6 +182,7 @@ impl Installation<'_> {
         self.set_labels().await?;
         crate::progress::wait_for_routes(self.client).await;
         problems.iter().for_each(|problem| message::note(&format!("warning: {problem}")));
+        paths::require_working(self.client, name).await?;
         message::done(&format!("{name} is up   {} · containers {}", spec.address, spec.subnet));
         Ok(())
     }

@@ -8,6 +8,7 @@ mod delete;
 mod destination;
 mod facts;
 mod host_key;
+mod paths;
 mod preflight;
 mod remote;
 mod role;

@@ -6,7 +6,10 @@ pub mod segment;
 
 use api::{
     ClusterState, Error, Name, Result,
-    network::ipv6::Prefix,
+    network::{
+        ipv6::{MIN_IPV6_MTU, Prefix},
+        paths::{SUBNET_POOLS, Surroundings},
+    },
     resource::{
         Kind, Network, NetworkType, Record, Spec,
         network::{DEFAULT, DEFAULT_AS},
@@ -18,8 +21,6 @@ use std::{
     net::{IpAddr, Ipv4Addr},
 };
 
-/// The range from which a subnet is allocated when the user specifies none. Few machines have addresses in it.
-const SUBNET_POOL: &str = "10.128.0.0/9";
 /// Names that a network cannot have, because they already have a meaning wherever a network is specified.
 const RESERVED_NAMES: [&str; 4] = [DEFAULT, "bridge", "host", "none"];
 /// The exclusive upper bound of network numbers, which are 24-bit VXLAN identifiers (RFC 7348, section 5).
@@ -174,6 +175,9 @@ fn admit_change(state: &ClusterState, name: &Name, spec: Network, before: &Netwo
             .hint("create another network, and join that"));
     }
     let fresh = Network { ipv6: before.ipv6, subnet6: before.subnet6, ..fresh };
+    if let Some(mtu) = fresh.mtu.filter(|mtu| fresh.has_ipv6() && *mtu < MIN_IPV6_MTU) {
+        return Err(Error::usage(format!("an MTU of {mtu} is too small for IPv6: use {MIN_IPV6_MTU} or more")));
+    }
     let mut there = state.placements().filter(|(_, placement)| placement.leases.iter().any(|lease| lease.network == *name));
     match there.find(|(_, placement)| !fresh.is_on(&placement.server)) {
         Some((owner, placement)) => {
@@ -207,11 +211,17 @@ fn describe_overlap(state: &ClusterState, asking: &Name, subnet: Ipv4Net, is_lan
     Some(format!("{own}, which server {} is connected to", server.name))
 }
 
+/// Returns the first subnet that overlaps no network and none of the servers' own routes. A subnet that the user names may
+/// overlap a route, because that route may lead to the containers.
 fn allocate_subnet(state: &ClusterState, name: &Name, prefix: u8) -> Result<Ipv4Net> {
-    let pool: Option<Ipv4Net> = SUBNET_POOL.parse().ok();
-    let mut subnets = pool.and_then(|pool| pool.subnets(prefix).ok()).into_iter().flatten();
-    let free = subnets.find(|subnet| describe_overlap(state, name, *subnet, false).is_none());
-    free.ok_or_else(|| Error::conflict(format!("no /{prefix} is left in {SUBNET_POOL}: pass --subnet")))
+    let routes = Ipv4Net::aggregate(&state.reports.values().flat_map(|report| Surroundings::of(report).routes).collect());
+    let is_routed = |subnet: &Ipv4Net| routes.iter().any(|route| route.contains(subnet) || subnet.contains(route));
+    let mut subnets = SUBNET_POOLS.into_iter().filter_map(|pool| pool.subnets(prefix).ok()).flatten();
+    let free = subnets.find(|subnet| !is_routed(subnet) && describe_overlap(state, name, *subnet, false).is_none());
+    let [first, second] = SUBNET_POOLS;
+    free.ok_or_else(|| {
+        Error::conflict(format!("networks and the servers' routes leave no /{prefix} in {first} or {second}: pass --subnet"))
+    })
 }
 
 /// Returns the requested IPv6 subnet if it is free. Without a request, returns the next free /64 of the cluster's unique local

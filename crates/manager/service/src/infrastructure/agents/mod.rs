@@ -2,6 +2,7 @@
 
 mod callbacks;
 mod host_ports;
+mod host_routes;
 mod image_grants;
 mod propagation;
 pub mod sync_relay;

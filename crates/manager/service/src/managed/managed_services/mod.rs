@@ -54,7 +54,7 @@ pub fn placement<'a>(state: &'a ClusterState, name: &Name) -> Result<&'a Placeme
 #[derive(Clone)]
 pub struct ManagedServices {
     cluster: Cluster,
-    agents: Agents,
+    pub(crate) agents: Agents,
     histories: Arc<Mutex<history::Histories>>,
     programs: ProviderPrograms,
     /// What the providers of floating IPs have answered, by the name of the resource.

@@ -85,7 +85,12 @@ impl Hooks {
                 remove: |all, txn, id, _| all.manifests.stage_reviewed_removal(txn, &id.name),
                 ..PLAIN
             },
-            Kind::Network => Self { builtin: Some(network::DEFAULT), stage: Resources::stage_network, ..PLAIN },
+            Kind::Network => Self {
+                builtin: Some(network::DEFAULT),
+                check: |all, _, one, _| Box::pin(all.check_network(one)),
+                stage: Resources::stage_network,
+                ..PLAIN
+            },
             Kind::Policy => Self { stage: Resources::stage_policy, ..PLAIN },
             Kind::Pool | Kind::Share => {
                 Self { release: |txn, id, force| stage_delete_volume_records(txn, id.kind, &id.name, force), ..PLAIN }
@@ -127,6 +132,15 @@ impl Resources {
     async fn check_backup(&self, actor: &Actor, prepared: &Prepared, staged: Option<&ClusterState>) -> Result<()> {
         let (state, record) = self.admitted(actor, prepared, staged).await?;
         Box::pin(self.backups.check_and_init(&state, &record, prepared.options.dry_run)).await
+    }
+
+    /// Brings the servers' routes up to date, if admission will choose a subnet.
+    async fn check_network(&self, prepared: &Prepared) -> Result<()> {
+        let is_new = prepared.id.stored(&self.cluster.state()).is_none();
+        if is_new && matches!(&prepared.spec, Spec::Network(network) if network.subnet.is_none()) {
+            self.managed.agents.refresh_routes().await;
+        }
+        Ok(())
     }
 
     async fn check_fleet(&self, prepared: &mut Prepared) -> Result<()> {

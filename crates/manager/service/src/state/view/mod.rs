@@ -298,7 +298,7 @@ pub fn server(state: &ClusterState, spec: &ServerSpec) -> ServerView {
     };
     if let Some(report) = state.reports.get(&spec.name) {
         view.usage = report.usage.clone();
-        view.set_problems(report.read_problems());
+        view.set_problems(plan::network::paths::server_problems(state, &spec.name));
     }
     if let Some(placements) = state.index().server(&spec.name) {
         let (memory, cpu) = placements.reserved();

@@ -4,7 +4,10 @@ use super::Instances;
 use api::{
     ClusterState, Name, Result,
     cluster::server::Liveness,
-    network::connectivity::{ConnectivityProbe, Outcome, PathCheckQuery, PathCheckView},
+    network::{
+        connectivity::{ConnectivityProbe, Outcome, PathCheckQuery, PathCheckView},
+        paths::{TEST_PATH, TestedPath},
+    },
     path,
 };
 use plan::PathCheck;
@@ -17,6 +20,11 @@ impl Instances {
     /// Tests the network paths between these ends.
     pub async fn check_network(&self, ends: &PathCheckQuery) -> Result<Vec<PathCheckView>> {
         let state = self.cluster.state_with_liveness().await;
+        if let (Some(from), None) = (&ends.from, &ends.to) {
+            let agent = self.agents.of(&state, &from.name)?.with_timeout(CHECK_TIMEOUT);
+            let paths: Vec<TestedPath> = agent.post(TEST_PATH, &()).await?;
+            return Ok(plan::network::paths::test_results(&self.cluster.state(), &from.name, paths));
+        }
         let mut by_server: BTreeMap<Name, Vec<PathCheck>> = BTreeMap::new();
         for way in plan::path_checks(&state, ends)? {
             by_server.entry(way.server.clone()).or_default().push(way);

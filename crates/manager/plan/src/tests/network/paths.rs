@@ -1,0 +1,96 @@
+//! Tests of what follows from the agents' observations of the network: problems of paths, and the choice of subnets.
+
+use crate::{
+    network::paths::{problems, test_results},
+    resource::network::subnets,
+    tests::{
+        proxy_instances::put,
+        simulation::{World, name, world},
+    },
+};
+use api::{
+    cluster::server::Liveness,
+    network::paths::{Fault, TestedPath, Transport},
+};
+use serde_json::{Value, json};
+use std::sync::Arc;
+
+fn three_servers() -> World {
+    let mut world = world("server s1 1G 1\nserver s2 1G 1\nserver s3 1G 1");
+    for server in ["s1", "s2", "s3"] {
+        world.state.liveness.insert(name(server), Liveness::Alive);
+    }
+    world
+}
+
+fn observe(world: &mut World, server: &str, observed: Value) {
+    let sections = json!({"networks": {"applied": 1, "observed": observed}});
+    let report = json!({"server": server, "generation": 1, "instances": {}, "sections": sections});
+    world.state.record_report(Arc::new(api::json::from_value(report).unwrap()));
+}
+
+fn path(peer: &str, fault: Option<Fault>) -> TestedPath {
+    TestedPath { peer: name(peer), transport: Transport::Tunnel, fault }
+}
+
+fn report_broken(world: &mut World, server: &str, peers: &[&str], fault: Fault) {
+    let broken = Vec::from_iter(peers.iter().map(|peer| path(peer, Some(fault))));
+    observe(world, server, json!({"broken": broken}));
+}
+
+fn sentences(world: &World) -> Vec<String> {
+    world.state.servers.keys().flat_map(|server| problems(&world.state, server)).map(|problem| problem.to_string()).collect()
+}
+
+#[test]
+fn a_blocked_server_is_one_problem_and_a_lost_one_is_none() {
+    let world = &mut three_servers();
+    report_broken(world, "s1", &["s2", "s3"], Fault::Blocked);
+    report_broken(world, "s2", &["s1"], Fault::Blocked);
+    report_broken(world, "s3", &["s1"], Fault::Blocked);
+    let expected = "containers on s1 do not reach those on s2, s3: let UDP port 4789 through between these servers, both ways";
+    assert_eq!(sentences(world), [expected]);
+    world.state.liveness.insert(name("s1"), Liveness::Lost);
+    assert!(sentences(world).is_empty());
+}
+
+#[test]
+fn a_fault_between_two_servers_belongs_to_the_newer_one() {
+    let world = &mut three_servers();
+    report_broken(world, "s1", &["s2"], Fault::Mtu(1_400));
+    report_broken(world, "s2", &["s1"], Fault::Mtu(1_400));
+    let found = sentences(world);
+    assert!(matches!(&found[..], [one] if one.contains("between s2 and s1") && one.contains("MTU of 1400")), "{found:?}");
+}
+
+#[test]
+fn a_new_server_does_not_fail_its_test_because_of_a_broken_peer() {
+    let world = &mut three_servers();
+    report_broken(world, "s2", &["s1", "s3"], Fault::Blocked);
+    let failed = |first| {
+        let rows = test_results(&world.state, &name("s3"), vec![path("s1", first), path("s2", Some(Fault::Blocked))]);
+        rows.iter().filter(|row| row.broken.is_some()).count()
+    };
+    assert_eq!([failed(None), failed(Some(Fault::Blocked))], [0, 2]);
+}
+
+#[test]
+fn an_automatic_subnet_avoids_the_routes_of_all_servers() {
+    let mut world = three_servers();
+    observe(&mut world, "s2", json!({"routes": ["10.128.0.0/16", "10.129.0.7/32"]}));
+    world.run("network a");
+    observe(&mut world, "s3", json!({"routes": ["10.0.0.0/8"]}));
+    world.run("network b\nnetwork c subnet=10.200.0.0/24");
+    let found = Vec::from_iter(subnets(&world.state).iter().map(ToString::to_string));
+    assert_eq!(found, ["10.129.1.0/24", "172.24.0.0/24", "10.200.0.0/24"]);
+}
+
+#[test]
+fn a_floating_ip_cannot_be_the_address_of_a_server_that_is_off() {
+    let mut world = three_servers();
+    world.state.liveness.insert(name("s3"), Liveness::Lost);
+    let address = world.state.servers.get("s3").unwrap().address;
+    let spec = json!({"servers": ["s1", "s2"], "address": address, "password": {}, "image": {"name": "k"}});
+    let error = put(&mut world, "vip", "v", spec).unwrap_err();
+    assert_eq!(error.message, format!("{address} is the address of server s3: choose a free address"));
+}
