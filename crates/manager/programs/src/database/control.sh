@@ -95,6 +95,12 @@ verify | restore | finish)
 status)
     if [ -e "$refused" ]; then status | sed 's/}$/, "settings_refused": true}/'; else status; fi
     ;;
+test_commit)
+    # A test that hangs keeps the lock, so that its successors do not use up the server's connections.
+    exec 9> /dev/shm/committing
+    if flock -n 9; then outcome=$(test_commit) || outcome=failed; else outcome=hangs; fi
+    echo "\"$outcome\""
+    ;;
 check | trial | refusal | convert | upgrade_state | remove_leftovers)
     "$@"
     ;;

@@ -88,6 +88,19 @@ status() {
     echo "{\"replicating\": $running, \"lag\": $lag}"
 }
 
+# Commits a transaction that adds a row and deletes it again, and prints committed, read_only or hangs. It uses a table that every
+# server has. Root could write despite read_only. A session that waits for its commit outlives its client, and keeps the named lock.
+test_commit() {
+    unlogged --delimiter=// -e "IF @@read_only NOT IN ('0', 'OFF') OR @@tx_read_only THEN SELECT 'read_only';
+        ELSEIF NOT GET_LOCK('roost_test_commit', 0) THEN SELECT 'hangs';
+        ELSE START TRANSACTION;
+            REPLACE INTO mysql.innodb_table_stats VALUES ('roost', 'test_commit', NOW(), 0, 0, 0);
+            DELETE FROM mysql.innodb_table_stats WHERE database_name = 'roost' AND table_name = 'test_commit';
+            COMMIT;
+            SELECT 'committed';
+        END IF"
+}
+
 caught_up() { [ "$(sql -e "SELECT MASTER_GTID_WAIT('$(replica_says Gtid_IO_Pos)', $1)")" = 0 ]; }
 
 # Waits until the replica has applied all that it has received.

@@ -142,6 +142,14 @@ status() {
     fi
 }
 
+# Commits a transaction that only adds an empty message to the log, and prints committed, read_only or hangs. A session that waits
+# for its commit outlives its client, and keeps the advisory lock.
+test_commit() {
+    sql -c "SELECT CASE WHEN current_setting('transaction_read_only')::boolean THEN 'read_only'
+        WHEN NOT pg_try_advisory_lock(hashtext('roost_test_commit')) THEN 'hangs'
+        WHEN pg_logical_emit_message(true, 'roost', '') IS NOT NULL THEN 'committed' END"
+}
+
 # What a replica has received is on its disk, and a promotion applies all of it. A checkpoint now makes that start short.
 catch_up() { sql -c CHECKPOINT; }
 
