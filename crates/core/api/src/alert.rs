@@ -28,12 +28,26 @@ pub enum Condition {
     SiteErrors,
     /// A job or container keeps crashing or failing its checks.
     CrashLoop,
+    /// A server's disk, a volume, a share or a pool cannot be written.
+    DiskFailing,
+    /// A database's primary answers, but cannot commit.
+    DatabaseUnwritable,
+    /// Several servers hold a floating IP at once.
+    AddressSplit,
     /// The latest run of a scheduled job failed.
     RunFailed,
     /// A server's disk or a volume is full, or soon will be.
     DiskFull,
     /// A backup failed or is overdue.
     BackupFailed,
+    /// The latest commit of a followed branch is not deployed, or its repository cannot be polled.
+    DeployFailed,
+    /// A schedule starts no runs, because an earlier run does not end.
+    ScheduleBehind,
+    /// A token that is in use is about to expire, or has just expired.
+    TokenExpiring,
+    /// A channel or webhook does not accept its messages.
+    DeliveryFailed,
     /// A certificate is not being issued or renewed.
     CertificateExpiring,
     /// The replica of a database or volume is behind.
@@ -46,16 +60,23 @@ pub enum Condition {
 }
 
 impl Condition {
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 19] = [
         Self::QuorumLost,
         Self::ServerLost,
         Self::PathBroken,
         Self::SiteDown,
         Self::SiteErrors,
         Self::CrashLoop,
+        Self::DiskFailing,
+        Self::DatabaseUnwritable,
+        Self::AddressSplit,
         Self::RunFailed,
         Self::DiskFull,
         Self::BackupFailed,
+        Self::DeployFailed,
+        Self::ScheduleBehind,
+        Self::TokenExpiring,
+        Self::DeliveryFailed,
         Self::CertificateExpiring,
         Self::ReplicaBehind,
         Self::QuotaNearlyUsed,
@@ -70,9 +91,16 @@ impl Condition {
             Self::SiteDown => "site_down",
             Self::SiteErrors => "site_errors",
             Self::CrashLoop => "crash_loop",
+            Self::DiskFailing => "disk_failing",
+            Self::DatabaseUnwritable => "database_unwritable",
+            Self::AddressSplit => "address_split",
             Self::RunFailed => "run_failed",
             Self::DiskFull => "disk_full",
             Self::BackupFailed => "backup_failed",
+            Self::DeployFailed => "deploy_failed",
+            Self::ScheduleBehind => "schedule_behind",
+            Self::TokenExpiring => "token_expiring",
+            Self::DeliveryFailed => "delivery_failed",
             Self::CertificateExpiring => "certificate_expiring",
             Self::ReplicaBehind => "replica_behind",
             Self::QuotaNearlyUsed => "quota_nearly_used",
@@ -87,10 +115,8 @@ impl Condition {
 
     /// Whether the condition is an outage, and not a warning of one.
     pub const fn is_critical(self) -> bool {
-        matches!(
-            self,
-            Self::QuorumLost | Self::ServerLost | Self::PathBroken | Self::SiteDown | Self::SiteErrors | Self::CrashLoop
-        )
+        matches!(self, Self::QuorumLost | Self::ServerLost | Self::SiteDown | Self::SiteErrors | Self::CrashLoop)
+            || matches!(self, Self::PathBroken | Self::DiskFailing | Self::DatabaseUnwritable | Self::AddressSplit)
     }
 }
 

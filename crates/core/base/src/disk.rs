@@ -1,11 +1,18 @@
 //! File writes and flushes into which a simulation can inject a full disk and a power cut.
 
 use crate::simulation::{self, DiskAccess};
+use nix::{errno::Errno, fcntl::OFlag};
 use std::{
-    fs::File,
+    fs::{self, File},
     io::{self, Write as _},
+    os::unix::fs::OpenOptionsExt as _,
     path::Path,
 };
+
+/// The description of a disk on which [`test_write`] does not return in time.
+pub const HANGS: &str = "a write does not finish";
+/// The size of a test's file. A smaller one could be stored in its inode.
+const TEST_BYTES: usize = 4_096;
 
 /// Writes all the bytes to `file`, which was opened at `path`.
 pub fn write(file: &mut File, path: &Path, bytes: &[u8]) -> io::Result<()> {
@@ -34,6 +41,59 @@ pub fn reclaimable_bytes(note: &Path, path: &Path) -> u64 {
     noted.and_then(|text| text.parse().ok()).unwrap_or(0)
 }
 
+/// Writes and flushes a small file in a directory, and describes the fault if the disk refuses that. It blocks for as long as the
+/// disk hangs. A lack of space, of memory or of the directory is no fault of the disk.
+///
+/// The file has no name, so nothing in the directory changes. On a file system without such files, it briefly has `name`.
+pub fn test_write(directory: &Path, name: &str) -> Option<String> {
+    let tested = match simulation::installed() {
+        Some(environment) => environment.access_disk(DiskAccess::Test, directory),
+        None => write_temporary_file(directory, name),
+    };
+    describe_fault(&tested.err()?)
+}
+
+fn write_temporary_file(directory: &Path, name: &str) -> io::Result<()> {
+    let flush = |mut file: File| file.write_all(&[1; TEST_BYTES]).and_then(|()| file.sync_data());
+    match File::options().write(true).mode(0o600).custom_flags(OFlag::O_TMPFILE.bits()).open(directory) {
+        Err(error) if error.raw_os_error() == Some(Errno::EOPNOTSUPP as i32) => {
+            let path = directory.join(name);
+            // An interrupted test may have left the file. If it cannot be removed, the next call reports why.
+            let _ = fs::remove_file(&path);
+            let written = File::options().write(true).mode(0o600).create_new(true).open(&path).and_then(flush);
+            written.and(fs::remove_file(&path))
+        }
+        opened => opened.and_then(flush),
+    }
+}
+
+fn describe_fault(error: &io::Error) -> Option<String> {
+    match error.raw_os_error().map(Errno::from_raw) {
+        Some(Errno::ENOSPC | Errno::EDQUOT | Errno::ENOENT | Errno::ENOMEM | Errno::EMFILE | Errno::ENFILE) => None,
+        Some(Errno::EROFS) => Some("the file system is read-only".to_owned()),
+        _ => Some(error.to_string()),
+    }
+}
+
 fn announce(access: DiskAccess, path: &Path) -> io::Result<()> {
     simulation::installed().map_or(Ok(()), |environment| environment.access_disk(access, path))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_test_of_a_working_disk_leaves_nothing() {
+        let top = tempfile::tempdir().unwrap();
+        write_temporary_file(top.path(), "test").unwrap();
+        assert_eq!(fs::read_dir(top.path()).unwrap().count(), 0);
+        assert_eq!(test_write(&top.path().join("missing"), "test"), None);
+    }
+
+    #[test]
+    fn a_full_disk_has_no_fault() {
+        let is_fault = |number: Errno| describe_fault(&io::Error::from(number)).is_some();
+        assert_eq!([Errno::ENOSPC, Errno::EMFILE, Errno::EROFS, Errno::EIO].map(is_fault), [false, false, true, true]);
+    }
 }

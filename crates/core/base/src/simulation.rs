@@ -50,6 +50,8 @@ pub enum DiskAccess {
     Write,
     /// The file's content is flushed, so that it survives a power cut.
     Sync,
+    /// The disk of a directory is tested. A simulation decides the outcome, and nothing is written.
+    Test,
 }
 
 thread_local! {

@@ -37,6 +37,7 @@ pub use explain::job_kinds::why;
 pub use explain::path_check::{PathCheck, path_checks};
 pub use explain::service_chain::{ChainBuilder, ProbeResults, RouteStatus};
 pub use explain::site_faults::with_site_faults;
+pub use explain::undone_work::with_problems;
 pub use explain::why::remedy;
 pub use network::address::may_be_of_others;
 pub use network::dns_names::{address, name_table};

@@ -1,6 +1,9 @@
 //! Evaluates the alerts periodically, and hands them to the channels and webhooks.
 
-use service::{Services, monitoring::alerts::Observer};
+use service::{
+    Services,
+    monitoring::alerts::{Observer, ServiceProbes},
+};
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(15);
@@ -12,12 +15,17 @@ pub fn start(all: &Services) {
     let (cluster, alerts, webhooks) = (all.cluster.clone(), all.alerts.clone(), all.webhooks.clone());
     let mut observer = Observer::new(all.backups.clone(), all.managed_services(), all.traffic.clone(), all.volumes.clone());
     let explainer = all.explainer();
+    let (mut tests, applications, tokens) = (ServiceProbes::new(all.managed_services()), all.autopilot(), all.tokens.clone());
     all.scope.component("alerts", async move {
         // Until the servers have reported, every site appears to be down.
         cluster.wait_for_reports().await;
         loop {
             tokio::time::sleep(INTERVAL).await;
-            let observed = observer.observe(&cluster.state()).await;
+            let state = cluster.state();
+            let (_, mut measured) = tokio::join!(observer.observe(&state), tests.run(&state));
+            drop(state);
+            measured.problems.extend([applications.problems(), webhooks.problems(), tokens.problems()].concat());
+            let observed = observer.with_measured(measured);
             let begun = base::env::timer();
             match alerts.evaluate(observed, &explainer).await {
                 Ok(all) => webhooks.publish_alerts(all),

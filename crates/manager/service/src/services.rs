@@ -224,7 +224,7 @@ impl Services {
     }
 
     pub fn explainer(&self) -> Explainer {
-        Explainer::new(&self.cluster, &self.volumes, &self.autoscalers, &self.agents)
+        Explainer::new(&self.cluster, &self.volumes, &self.autoscalers, &self.agents).with_measured(&self.alerts.measured)
     }
 
     pub fn service_catalogue(&self) -> ServiceCatalogue {

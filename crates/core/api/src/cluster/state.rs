@@ -196,6 +196,11 @@ impl ClusterState {
         self.servers.contains_key(server).then(|| Problem::new(code).with_object(ObjectRef::new(ObjectKind::Server, server)))
     }
 
+    /// Returns the problem of a live server that cannot write to its disk. Such a server gets no new instances and no new data.
+    pub fn disk_problem(&self, server: &Name) -> Option<&Problem> {
+        self.reports.get(server)?.disk_problem().filter(|_| self.liveness(server) == Liveness::Alive)
+    }
+
     /// Returns the agent's report on a placed instance, or `None` if its server has not reported it.
     pub fn report_of(&self, placement: &Placement) -> Option<&InstanceReport> {
         self.instance_report(&placement.server, placement.id)

@@ -23,11 +23,29 @@ pub struct GitSource {
     /// The last commit of each branch of the remote repository whose deployment was tried.
     #[serde(serialize_with = "content::user_text")]
     pub tried: BTreeMap<String, String>,
+    /// The latest deployment of the followed branch, unless it is known to have succeeded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub attempt: Option<CommitAttempt>,
     /// Whether `tried` has had every branch since previews were turned on.
     pub has_listed_branches: bool,
     /// For a preview: the application and the branch that it shows.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub preview_of: Option<PreviewOrigin>,
+}
+
+/// An attempt to deploy a commit of a followed branch.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct CommitAttempt {
+    /// The id of the commit.
+    #[serde(serialize_with = "content::user_text")]
+    pub commit: String,
+    /// The image that the application ran before.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replaces: Option<String>,
+    /// Why the attempt failed. It is absent until the attempt has ended, and after a change of leader has interrupted it.
+    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "content::message_with_logs")]
+    pub error: Option<String>,
 }
 
 /// The origin of a preview.

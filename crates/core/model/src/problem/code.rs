@@ -14,6 +14,30 @@ pub enum ProblemCode {
     DiskNearlyFull,
     /// The agent cannot create or release the disk space that it reserves for itself.
     DiskReserveFailed,
+    /// A test write to the disk of the state directory fails or hangs, as `fault` says.
+    DiskFailing,
+    /// The disk that has `volume` on `server` refuses writes, because of `fault`.
+    VolumeUnwritable,
+    /// A workload runs, but one of its volumes cannot be written.
+    DataUnwritable,
+    /// A test write to a share or pool fails on `server`, because of `fault`. `place` is a part's directory, or the mount.
+    StorageUnwritable,
+    /// A database's primary answers, but cannot commit, because of `fault`.
+    DatabaseUnwritable,
+    /// Several `servers` hold the floating IP `address` at once.
+    AddressSplit,
+    /// The latest `commit` of the `branch` that an application follows is not deployed, because of `error`.
+    CommitNotDeployed,
+    /// The last poll of the repository that an application follows failed.
+    PollFailed,
+    /// A schedule's runs are skipped or queued, because `run` has not ended after `age`.
+    ScheduleBehind,
+    /// A token with `role` is in use, and soon reaches the time `expires`.
+    TokenExpiring,
+    /// A token with `role` was in use until the time `expires`.
+    TokenExpired,
+    /// A channel or webhook does not accept messages, because of `error`.
+    DeliveryFailed,
     /// Another program's firewall rules drop traffic that Roost needs.
     HostFirewall,
     /// The server has containers that the recovered store does not know.
@@ -134,6 +158,20 @@ impl ProblemCode {
                 ..PUBLIC
             },
             Self::DiskReserveFailed => Definition { heading: "cannot reserve space on the disk: ", ..PUBLIC },
+            Self::DiskFailing => {
+                Definition { heading: "the disk of this server cannot be written: ", template: "{fault}", ..PUBLIC }
+            }
+            Self::VolumeUnwritable => restricted("volume {volume} on {server} cannot be written: {fault}"),
+            Self::DataUnwritable => restricted("its data cannot be written"),
+            Self::StorageUnwritable => restricted("{place} on {server} cannot be written: {fault}"),
+            Self::DatabaseUnwritable => restricted("its primary cannot commit: {fault}"),
+            Self::AddressSplit => restricted("several servers hold {address}: let VRRP (IP protocol 112) pass between {servers}"),
+            Self::CommitNotDeployed => restricted("commit {commit} of {branch} is not deployed: {error}"),
+            Self::PollFailed => RESTRICTED,
+            Self::ScheduleBehind => restricted("no run starts, because {run} has not ended after {age}"),
+            Self::TokenExpiring => restricted("it has the role {role}, and expires at {expires}"),
+            Self::TokenExpired => restricted("it has the role {role}, and expired at {expires}"),
+            Self::DeliveryFailed => restricted("its messages are not delivered: {error}"),
             Self::HostFirewall => PUBLIC,
             Self::StrayContainers => Definition {
                 template: "has containers that the recovered store does not know, see: roost cluster strays",

@@ -74,6 +74,11 @@ impl Report {
         self.sections.contains_key(SHUTDOWN_SECTION)
     }
 
+    /// Returns the server's problem if it cannot write to the disk of its state directory.
+    pub fn disk_problem(&self) -> Option<&Problem> {
+        self.coded_problems.iter().find(|problem| problem.code == ProblemCode::DiskFailing)
+    }
+
     /// Adds a problem, and its sentence for managers that do not know its code. A problem without an object is the server's.
     pub fn add_problem(&mut self, mut problem: Problem) {
         problem.object.get_or_insert_with(|| ObjectRef::new(ObjectKind::Server, &self.server));

@@ -2,6 +2,7 @@
 
 use crate::{
     Name, Timestamp,
+    problem::Problem,
     resource::{Pool, Share},
     volume::{Driver, external::ExternalDirectory, shared_health::Space},
 };
@@ -97,6 +98,9 @@ pub struct SourceReport {
     pub mount: MountState,
     /// The state of the directories on this server that store data of the share or pool.
     pub parts: Vec<PartReport>,
+    /// The failed test writes to those directories and through the mount.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub problems: Vec<Problem>,
 }
 
 /// The state of a share's or pool's mount on a server.

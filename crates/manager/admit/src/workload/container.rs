@@ -194,6 +194,14 @@ pub fn check_server_alive(state: &ClusterState, server: &Name) -> Result<()> {
     }
 }
 
+/// Checks that a server exists, is alive and can write to its disk.
+pub fn check_server_writable(state: &ClusterState, server: &Name) -> Result<()> {
+    check_server_alive(state, server)?;
+    let Some(problem) = state.disk_problem(server) else { return Ok(()) };
+    let error = Error::not_placed(format!("the disk of {server} cannot be written: {}", problem.description()));
+    Err(error.hint("see: roost server list"))
+}
+
 /// Returns the error for an unknown server, with suggestions from the existing ones.
 pub fn no_server(state: &ClusterState, server: &Name) -> Error {
     Error::not_found(format!("no server {server}")).suggest(server.as_str(), state.servers.keys().map(Name::as_str))

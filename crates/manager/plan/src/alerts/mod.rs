@@ -3,11 +3,15 @@
 mod data;
 mod disks;
 mod paths;
+mod service_probes;
 mod sites;
 mod tracker;
+mod undone_work;
 mod workloads;
+mod writes;
 
 pub use disks::{DiskSample, DiskTrend};
+pub use service_probes::{CommitOutcome, CommitTests, Measured, report_split_addresses, vrrp_containers};
 pub use sites::probe_targets;
 pub use tracker::{AlertRecord, Tracker};
 
@@ -81,6 +85,7 @@ pub struct Observations {
     pub backups: Vec<BackupView>,
     pub certificates: Vec<CertificateView>,
     pub disks: BTreeMap<ObjectRef, DiskTrend>,
+    pub measured: Measured,
     /// Whether backends accept connections, by web server.
     pub probes: BTreeMap<Name, BTreeMap<SocketAddrV4, Outcome>>,
     /// The status of each database's replica, if it answered.
@@ -117,6 +122,8 @@ pub fn detect(inputs: &Inputs<'_>) -> Detection {
     sites::detect(inputs, &mut found);
     disks::detect(inputs, &mut found);
     data::detect(inputs, &mut found);
+    writes::detect(inputs, &mut found);
+    undone_work::detect(inputs, &mut found);
     workloads::add_lost_servers(inputs, &mut found);
     found
 }

@@ -84,9 +84,15 @@ impl Tracker {
             let is_due = if firing.contains_key(key) {
                 inputs.now.since(watch.described) >= REFRESH
             } else {
-                // The next run may succeed before the delay has passed.
-                let delay =
-                    if key.condition == Condition::RunFailed { Span(0) } else { (inputs.settings)(key.project).fire_after };
+                let delay = match key.condition {
+                    // The next run may succeed before the delay has passed.
+                    Condition::RunFailed => Span(0),
+                    // A test write has already waited for its period and its timeout.
+                    Condition::DiskFailing | Condition::DatabaseUnwritable => {
+                        Span((inputs.settings)(key.project).fire_after.0 / 2)
+                    }
+                    _ => (inputs.settings)(key.project).fire_after,
+                };
                 inputs.now.since(watch.first_seen) >= delay && has_room(&firing, key)
             };
             if !is_due || budget == 0 {

@@ -4,8 +4,10 @@
 //! *Invariant:* a cause is set only where the state shows it. Its facts are those that `roost why` shows to the same caller.
 
 use super::{
+    due_work,
     instance::{of_container, of_instance},
     job::{of_job, waiting_problem},
+    writes::unwritable_data,
 };
 use crate::{
     planner::cluster_view::ClusterView,
@@ -31,12 +33,23 @@ const MAX_DEPENDENCIES: usize = 8;
 pub fn problem_of(state: &ClusterState, target: &Target, now: Timestamp) -> Option<Problem> {
     let name = &target.name;
     if state.jobs.contains_key(name) || state.containers.contains_key(name) {
-        return of_workload(&ClusterView::new(state, now), name, target.slot, MAX_DEPENDENCIES);
+        let own = of_workload(&ClusterView::new(state, now), name, target.slot, MAX_DEPENDENCIES);
+        return own.or_else(|| undone_work(state, target, now));
     }
     if state.servers.contains_key(name) {
-        return state.outage(name).or_else(|| crate::network::paths::server_problems(state, name).into_iter().next());
+        let worst = state.outage(name).or_else(|| state.disk_problem(name).cloned());
+        return worst.or_else(|| crate::network::paths::server_problems(state, name).into_iter().next());
     }
     storage_problems(state, name).into_iter().next()
+}
+
+/// Returns a workload's problem that the states of its instances do not show: data that cannot be written, or a schedule that is
+/// behind.
+pub fn undone_work(state: &ClusterState, target: &Target, now: Timestamp) -> Option<Problem> {
+    let job = state.jobs.get(&target.name);
+    let Some(volume) = unwritable_data(state, &target.name, target.slot) else { return due_work::of_schedule(state, job?, now) };
+    let object = ObjectRef::new(if job.is_some() { ObjectKind::Job } else { ObjectKind::Container }, &target.name);
+    Some(Problem::new(ProblemCode::DataUnwritable).with_object(object).with_cause(Some(volume)))
 }
 
 /// Returns the servers that have an instance or the data of a workload, or of one of its slots.
@@ -65,7 +78,7 @@ fn of_workload(view: &ClusterView<'_>, name: &Name, slot: Option<u32>, depth: us
     };
     let problem = Problem::new(kind.into()).with_object(object);
     if matches!(kind, ProblemKind::Failing | ProblemKind::RolledBack) {
-        return Some(problem);
+        return Some(problem.with_cause(unwritable_data(state, name, slot).filter(|_| kind == ProblemKind::Failing)));
     }
     let own = placements(state, name, slot);
     let outage = || servers_of(state, name, slot).into_iter().find_map(|server| state.outage(server));

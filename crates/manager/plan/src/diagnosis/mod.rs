@@ -2,11 +2,15 @@
 //! this result, so they cannot contradict each other.
 
 mod causes;
+pub mod due_work;
 mod instance;
 mod job;
+mod writes;
 
-pub use causes::problem_of;
 pub(crate) use causes::servers_of;
+pub use causes::{problem_of, undone_work};
 pub use instance::{Finding, of_container, of_instance, of_instances};
 pub(crate) use job::failed_run;
 pub use job::{of_job, of_job_sampling, of_job_visiting, slot_counts};
+pub(crate) use writes::unwritable_data;
+pub use writes::unwritable_volume;

@@ -5,4 +5,5 @@ pub(crate) mod job_kinds;
 pub(crate) mod path_check;
 pub mod service_chain;
 pub(crate) mod site_faults;
+pub(crate) mod undone_work;
 pub mod why;

@@ -231,6 +231,7 @@ fn server_fact(view: &ClusterView<'_>, server: &Name) -> Option<String> {
         Liveness::Lost => Some(format!("{server} is lost")),
         Liveness::AgentAway => Some(format!("{server}: its agent is silent, its machine answers; nothing is moved for a while")),
         Liveness::Unknown => Some(format!("{server} has not reported since the control plane started")),
+        Liveness::Alive if view.state.disk_problem(server).is_some() => Some(format!("{server} cannot write to its disk")),
         Liveness::Alive => seen.spec.draining.then(|| format!("{server} is draining")),
     }
 }
@@ -407,7 +408,9 @@ fn explain_server(view: &ClusterView<'_>, index: usize) -> Explanation {
     let fleet = build_fleet(view, &Pending::default(), 0);
     let host = &fleet.hosts[index];
     let lone = crate::network::routes::placed_containers(view.state).filter(|(_, one)| one.server == *name).count();
+    let disk = view.state.disk_problem(name).filter(|_| !seen.spec.draining);
     let state = match (seen.liveness, seen.spec.draining) {
+        _ if disk.is_some() => "cannot write to its disk: its instances stay, and it gets no new ones".to_owned(),
         (Liveness::Alive, false) if seen.spec.cordoned => {
             "is cordoned: its instances stay, and only global jobs get new ones".to_owned()
         }
@@ -427,5 +430,5 @@ fn explain_server(view: &ClusterView<'_>, index: usize) -> Explanation {
     lines.extend(crate::network::paths::problems(view.state, name).iter().map(ToString::to_string));
     let uncordon = seen.spec.cordoned.then(|| format!("roost server uncordon {name}"));
     let fix = uncordon.or_else(|| seen.spec.draining.then(|| format!("roost server undrain {name}")));
-    Explanation::new(format!("{name} {state}"), lines, fix)
+    Explanation::new(format!("{name} {state}"), lines, disk.and_then(|disk| disk.remedy.clone()).or(fix))
 }

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct Changes {
     /// The workloads with a new spec or plan, and those with an instance whose report, server or server's liveness has changed.
     pub workloads: BTreeSet<WorkloadId>,
-    /// The servers that have joined or left, whose spec or liveness has changed, or whose shutdown has begun or ended.
+    /// The servers that have joined or left, whose spec or liveness has changed, or whose shutdown or disk fault has begun or ended.
     pub servers: BTreeSet<Name>,
     /// For each job, the slots whose placements differ, or in which the report, server or liveness of an instance has changed. A changed spec adds none.
     pub slots: BTreeMap<Name, BTreeSet<u32>>,
@@ -23,9 +23,11 @@ impl Changes {
         let index = new.index();
         let mut workloads = old.index().changed_workloads(&index);
         let servers = changed_keys(&old.servers, &new.servers).chain(changed_keys(&old.liveness, &new.liveness));
-        let is_shutting_down = |state: &ClusterState, server| state.reports.get(server).is_some_and(|one| one.is_shutting_down());
+        let refusals = |state: &ClusterState, server: &Name| {
+            state.reports.get(server).map_or([false; 2], |one| [one.is_shutting_down(), one.disk_problem().is_some()])
+        };
         let reported: Vec<&Name> = changed_keys(&old.reports, &new.reports).collect();
-        let switched = reported.iter().copied().filter(|server| is_shutting_down(old, *server) != is_shutting_down(new, *server));
+        let switched = reported.iter().copied().filter(|server| refusals(old, server) != refusals(new, server));
         let servers: BTreeSet<Name> = servers.chain(switched).cloned().collect();
         let mut whole: BTreeSet<&Name> = servers.iter().collect();
         let mut instances = Vec::new();

@@ -44,8 +44,10 @@ pub(crate) fn explain(view: SchedulingContext<'_, '_>, slot: &Slot) -> Placement
     counts.sort_by_key(|count| std::cmp::Reverse(count.servers.len()));
     let mut lines = Vec::new();
     for count in &counts {
-        let first = lines.is_empty();
-        lines.push(WaitReason::Excluded { servers: count.servers.len(), first, why: exclusion(view, count) });
+        let line = WaitReason::Excluded { servers: count.servers.len(), first: lines.is_empty(), why: exclusion(view, count) };
+        // The lines are stored, and release 0.2.0 can decode this reason only as a sentence.
+        let is_new = count.reason == Reason::Unschedulable(Unschedulable::DiskFailing);
+        lines.push(if is_new { WaitReason::Text(line.to_string()) } else { line });
     }
     PlacementFailure { fix: (!lines.is_empty()).then(|| suggest_fix(view, &counts)), reasons: WaitReasons(lines) }
 }
@@ -54,7 +56,10 @@ pub(crate) fn explain(view: SchedulingContext<'_, '_>, slot: &Slot) -> Placement
 fn suggest_fix(view: SchedulingContext<'_, '_>, counts: &[Rejection<'_>]) -> String {
     let host = |server: usize| &view.fleet.hosts[server];
     let is_down = |why: Unschedulable| !matches!(why, Unschedulable::Draining | Unschedulable::Cordoned);
+    let repair = |server: usize| format!("repair the disk of {}", host(server).spec.name);
     let advice = |count: &Rejection<'_>| match count.reason {
+        Reason::Data(home) if host(home).unschedulable == Some(Unschedulable::DiskFailing) => Some((0, repair(home))),
+        Reason::Unschedulable(Unschedulable::DiskFailing) => Some((3, repair(*count.servers.first()?))),
         Reason::Data(home) if host(home).unschedulable.is_some_and(is_down) => {
             Some((0, format!("start {} again, which has its data", host(home).spec.name)))
         }
@@ -111,6 +116,7 @@ fn exclusion(view: SchedulingContext<'_, '_>, count: &Rejection<'_>) -> Exclusio
         Reason::Unschedulable(Unschedulable::Lost) => Exclusion::Lost,
         Reason::Unschedulable(Unschedulable::Away) => Exclusion::AgentAway,
         Reason::Unschedulable(Unschedulable::Unknown) => Exclusion::NoReport,
+        Reason::Unschedulable(Unschedulable::DiskFailing) => Exclusion::DiskFailing,
         Reason::Unschedulable(Unschedulable::Draining) => Exclusion::Draining,
         Reason::Unschedulable(Unschedulable::Cordoned) => Exclusion::Cordoned,
         Reason::OldAgent => Exclusion::OldAgent,

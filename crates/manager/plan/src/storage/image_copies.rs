@@ -116,7 +116,7 @@ fn missing_copy(
     let candidates = state.servers.values().filter(|server| !server.draining && !holders.alive.contains(&&server.name));
     let able = candidates.filter(|server| !server.worker && crate::runs_image(server, record)).filter_map(|server| {
         let report: &Arc<Report> = state.reports.get(&server.name)?;
-        let there = state.liveness(&server.name) == Liveness::Alive;
+        let there = state.liveness(&server.name) == Liveness::Alive && report.disk_problem().is_none();
         let tried = backing_off.contains(&(record.digest.clone(), server.name.clone()));
         (there && !tried).then_some((free(report)?, Reverse(server.number), &server.name))
     });

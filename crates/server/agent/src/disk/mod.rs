@@ -5,6 +5,7 @@ mod accounting;
 mod reserve;
 mod retained_logs;
 pub mod usage;
+pub mod write_probes;
 
 use crate::{
     engine::{context::AgentContext, ledger::Failure, state::State},

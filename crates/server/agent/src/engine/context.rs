@@ -276,13 +276,18 @@ impl AgentContext {
         logs::excerpt::excerpt(&lines)
     }
 
-    /// Stores the assignment in the ledger. A failure is reported as a problem, and the write is retried later.
+    /// Stores the assignment in the ledger. A failure is reported as a problem, and the write is retried later. A disk that hangs
+    /// counts as a failure, so that the server keeps following its routes and names.
     pub async fn write_assignment(&self, assignment: &Arc<Assignment>) {
         let stored = self.lock().shutdown.as_ref().map(|shutdown| Arc::new(shutdown.stored_form(assignment)));
         let (ledger, written) = (self.ledger.clone(), stored.unwrap_or_else(|| Arc::clone(assignment)));
-        let result =
-            Scope::blocking(move || ledger.write_assignment(&written).and_then(|()| ledger.flush_if_irreplaceable(&written)))
-                .await;
+        let write = move || ledger.write_assignment(&written).and_then(|()| ledger.flush_if_irreplaceable(&written));
+        // A write that is abandoned keeps the journal locked until it ends, so it cannot overtake a later one.
+        let result = tokio::select! {
+            biased;
+            true = self.wait_until(Duration::MAX, |state| state.disk_hangs) => Err(base::disk::HANGS.to_owned()),
+            result = Scope::blocking(write) => result,
+        };
         let failed = result.and_then(|done| done.map_err(|error| error.to_string())).err();
         self.lock().unwritten = failed.is_some();
         self.set_failure("ledger", ProblemCode::LedgerNotWritten, failed);

@@ -71,6 +71,10 @@ pub struct State {
     pub problems: BTreeMap<&'static str, Problem>,
     /// Whether the assignment still has to be written to disk.
     pub unwritten: bool,
+    /// Whether the latest test write to the state directory has not finished in time.
+    pub disk_hangs: bool,
+    /// The problems of the volumes whose latest test write has failed.
+    pub unwritable_volumes: Vec<Problem>,
     /// The server's latest measured resource usage.
     pub usage: ServerUsage,
     /// When each volume in `usage` was created, if its file system records that.

@@ -19,6 +19,7 @@ mod part;
 mod subprocess;
 mod volumes;
 mod worker;
+mod write_probes;
 
 pub use context::Layout;
 pub use worker::main as worker;
@@ -59,6 +60,7 @@ struct DesiredSources {
 struct SourceState {
     mount: mount::MountMonitor,
     gluster: gluster::Gluster,
+    write_probes: write_probes::WriteProbes,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -110,11 +112,14 @@ impl SharedDriver {
             Source::External(directory) => (Vec::new(), Ok(Some(mount::MountMethod::External(directory.clone())))),
         };
         let mount = client.and_then(|client| state.mount.ensure(here, client, in_use));
-        Ok(SourceReport {
+        let report = SourceReport {
             changed: here.assigned.changed,
             parts,
             mount: mount.unwrap_or_else(|error| MountState::Failed(subprocess::error_message(&error))),
-        })
+            problems: Vec::new(),
+        };
+        let problems = state.write_probes.advance(here, &report);
+        Ok(SourceReport { problems, ..report })
     }
 }
 
@@ -142,7 +147,7 @@ impl SharedStorage for SharedDriver {
         Some(report.unwrap_or_else(|error| SourceReport {
             changed: here.assigned.changed,
             mount: MountState::Failed(subprocess::error_message(&error)),
-            parts: Vec::new(),
+            ..SourceReport::default()
         }))
     }
 

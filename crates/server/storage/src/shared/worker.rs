@@ -31,6 +31,8 @@ use std::{
 
 /// The directory inside a share or pool that holds its volumes.
 pub const VOLUMES: &str = ".volumes";
+/// The directory inside a pool in which its clients test writing, and the name of a test's file in the directory of a part.
+const WRITE_TEST: &str = ".roost-write-test";
 
 #[derive(Serialize, Deserialize)]
 pub enum Operation {
@@ -52,6 +54,14 @@ pub enum Operation {
     },
     /// Returns the file system's size and usage, or nothing if the mount is stale.
     Probe(PathBuf),
+    /// Writes and flushes a file in a local directory, and returns the disk's fault, if it has one.
+    TestDisk(PathBuf),
+    /// Does the same through the mount of a pool. Each client has its own `file`.
+    TestPool {
+        root: PathBuf,
+        file: String,
+        has_trash: bool,
+    },
     SetAttribute {
         path: PathBuf,
         key: String,
@@ -115,6 +125,8 @@ fn execute(operation: Operation) -> io::Result<Value> {
     match operation {
         Operation::Check(asked) => return Ok(to_value(check(&asked)?)?),
         Operation::Probe(path) => return Ok(to_value(probe(&path)?)?),
+        Operation::TestDisk(directory) => return Ok(to_value(base::disk::test_write(&directory, WRITE_TEST))?),
+        Operation::TestPool { root, file, has_trash } => return Ok(to_value(test_pool(&root, &file, has_trash)?)?),
         Operation::Rename { root, from, to } => return Ok(rename(&root, &from, &to)?.into()),
         Operation::Mount { from, options, at } => {
             let flags = if options.is_some() { MsFlags::MS_NOSUID | MsFlags::MS_NODEV } else { MsFlags::MS_BIND };
@@ -146,6 +158,16 @@ fn probe(path: &Path) -> io::Result<Option<Space>> {
     let free =
         (room.blocks_available() * 100).checked_div(usable).ok_or_else(|| io::Error::other("no storage server is connected"))?;
     Ok(Some(Space { size: Bytes(room.blocks() * room.fragment_size()), used_percent: 100 - free.min(100) as u8 }))
+}
+
+fn test_pool(root: &Path, file: &str, has_trash: bool) -> io::Result<Option<String>> {
+    enter_source(root)?;
+    // If the directory cannot be created, a test in the pool's root finds the reason.
+    if create_private_dir(Path::new(WRITE_TEST)).and_then(|()| enter(WRITE_TEST)).is_ok() && has_trash {
+        // MooseFS would keep each deleted file for a day. A pool that refuses this fails the test too.
+        let _ = subprocess::run(Command::new("mfssettrashtime").args(["0", "."]));
+    }
+    Ok(base::disk::test_write(Path::new("."), file))
 }
 
 fn unmount(at: &Path, force: bool) -> io::Result<()> {

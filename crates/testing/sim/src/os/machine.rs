@@ -14,6 +14,13 @@ use std::{
 /// The value of the boot clock when the first program starts, in milliseconds.
 const BOOT_MILLIS: u64 = 5_000;
 
+/// A fault of a disk that has free space.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DiskFault {
+    ReadOnly,
+    Frozen,
+}
+
 /// A machine with one network address.
 pub struct Machine {
     /// The first address, which identifies the machine even after [`super::network::set_address`].
@@ -23,6 +30,7 @@ pub struct Machine {
     booted: Cell<Duration>,
     disk_full: Cell<bool>,
     disk_used: Cell<f64>,
+    disk_fault: Cell<Option<DiskFault>>,
     flush_time: Cell<Duration>,
     /// The content that each file had when it was last flushed.
     synced: RefCell<BTreeMap<PathBuf, Vec<u8>>>,
@@ -37,6 +45,7 @@ impl Machine {
             booted,
             disk_full: Cell::new(false),
             disk_used: Cell::new(0.5),
+            disk_fault: Cell::new(None),
             flush_time,
             synced: RefCell::default(),
         })
@@ -78,6 +87,15 @@ impl Machine {
 
     pub fn is_disk_full(&self) -> bool {
         self.disk_full.get()
+    }
+
+    /// Makes the agent's test writes and those of its ledger fail or hang, or repairs the disk.
+    pub fn set_disk_fault(&self, fault: Option<DiskFault>) {
+        self.disk_fault.set(fault);
+    }
+
+    pub fn disk_fault(&self) -> Option<DiskFault> {
+        self.disk_fault.get()
     }
 
     /// Sets how long the disk takes to flush a write of etcd or of its preflight.

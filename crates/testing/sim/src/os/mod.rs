@@ -12,7 +12,7 @@ pub mod network;
 mod process;
 mod trace;
 
-pub use machine::Machine;
+pub use machine::{DiskFault, Machine};
 pub use process::Process;
 pub use trace::{Trace, count_lines, fail, has_failed, note};
 

@@ -162,7 +162,7 @@ pub fn new(state: &ClusterState, request: &NewVolume, now: Timestamp) -> Result<
     if !views_named(state, &name).is_empty() || mounting(state, &name).next().is_some() {
         return Err(Error::conflict(format!("volume {name} exists already")).hint("see: roost volume list"));
     }
-    server.iter().try_for_each(|server| container::check_server_alive(state, server))?;
+    server.iter().try_for_each(|server| container::check_server_writable(state, server))?;
     let mut volume = Volume { name, created: now, storage, labels, epoch: 1, ..Volume::default() };
     if volume.capabilities().shared && server.is_some() {
         return Err(Error::usage("a shared volume is on no single server: leave out --server"));

@@ -14,7 +14,7 @@ use std::sync::Arc;
 /// Validates a move and returns the cluster state with the move started.
 pub fn start(state: &ClusterState, name: &str, move_request: &MoveVolume, now: Timestamp) -> Result<ClusterState> {
     let (group, to, mut next) = (plan::storage::volume::group(state, name), &move_request.to, state.clone());
-    container::check_server_alive(state, to)?;
+    container::check_server_writable(state, to)?;
     transfer::check_bandwidth(move_request.bandwidth)?;
     if plan::storage::volume::is_shared(state, name) {
         return Err(Error::usage(format!("volume {name} is shared, so it needs no move")));

@@ -42,6 +42,7 @@ pub(crate) enum Unschedulable {
     Lost,
     Away,
     Unknown,
+    DiskFailing,
     Draining,
     /// The server still accepts the instances of global jobs.
     Cordoned,
@@ -325,6 +326,7 @@ fn unschedulable_reason(liveness: Liveness, spec: &ServerSpec, report: Option<&R
         Liveness::AgentAway => Some(Unschedulable::Away),
         Liveness::Unknown => Some(Unschedulable::Unknown),
         Liveness::Alive if report.is_some_and(Report::is_shutting_down) => Some(Unschedulable::Away),
+        Liveness::Alive if report.and_then(Report::disk_problem).is_some() => Some(Unschedulable::DiskFailing),
         Liveness::Alive if spec.draining => Some(Unschedulable::Draining),
         Liveness::Alive => spec.cordoned.then_some(Unschedulable::Cordoned),
     }

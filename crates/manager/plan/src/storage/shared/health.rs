@@ -114,6 +114,9 @@ fn add_mounts(state: &ClusterState, record: &Record, outage: Option<&Problem>, h
             }
             Some(MountState::Absent) | None => {}
         }
+        for problem in said.into_iter().flat_map(|said| &said.problems) {
+            add_problem(health, record, problem.clone());
+        }
     }
 }
 

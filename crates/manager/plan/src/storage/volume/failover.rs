@@ -25,7 +25,7 @@ pub fn copy_servers<'a>(state: &'a ClusterState, volume: &Volume) -> Vec<&'a Nam
         let is_taken = volume.holder.as_ref() == Some(name) || volume.copies.contains_key(name);
         let is_open =
             state.liveness(name) == Liveness::Alive && !spec.draining && (is_former || !usage.volumes.contains(&volume.name));
-        (is_open && !is_taken).then(|| {
+        (is_open && !is_taken && state.disk_problem(name).is_none()).then(|| {
             (
                 Reverse((
                     runs_users(name),
@@ -53,7 +53,7 @@ pub struct Candidate {
     pub is_fresh: bool,
     /// Whether the server has enough capacity for the containers that use the volumes.
     pub fits: bool,
-    /// Whether the server is neither cordoned nor draining.
+    /// Whether the server is neither cordoned nor draining, and can write to its disk.
     pub is_schedulable: bool,
 }
 

@@ -5,6 +5,7 @@ pub mod accounts;
 pub mod bearer;
 mod console;
 pub mod docker;
+mod expiry;
 pub mod first_boot;
 pub mod identities;
 pub mod join;

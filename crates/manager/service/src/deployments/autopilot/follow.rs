@@ -15,9 +15,10 @@ use api::{
     Error, Kind, Name, Result,
     cluster::event::EventReason,
     object::{ObjectKind, ObjectRef},
+    problem::Problem,
     stack::{
         Stack, StackBuild,
-        git::{GitRemote, GitSettings, GitSource, PreviewOrigin},
+        git::{CommitAttempt, GitRemote, GitSettings, GitSource, PreviewOrigin},
     },
 };
 use autopilot::DesignRequest;
@@ -26,6 +27,8 @@ use std::{collections::BTreeMap, time::Duration};
 
 /// The shortest time between two polls that webhooks cause.
 const WEBHOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// The longest time until a failed poll is repeated, so that one failure does not delay a commit or raise an alert.
+const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 /// The pause after an attempt to delete a preview whose application has none any more.
 const DELETION_PAUSE: Duration = Duration::from_secs(10);
 /// The most branches of a repository that previews can follow. The commit of each is in the stack's record.
@@ -54,6 +57,18 @@ impl Autopilot {
         waits.into_iter().min()
     }
 
+    /// Returns the problems of the applications that do not run their branch's latest commit. One that is being changed has none.
+    pub fn problems(&self) -> Vec<Problem> {
+        let cached = self.cluster.cached();
+        let following = cached.stacks.values().filter_map(|stack| {
+            let settings = &stack.git.as_ref()?.settings;
+            let failure = self.work.polls().get(&stack.name).filter(|poll| poll.settings == *settings)?.failure.clone();
+            let problem = plan::diagnosis::due_work::of_followed_branch(stack, failure.as_deref())?;
+            self.stacks.check_idle(&stack.name).is_ok().then_some(problem)
+        });
+        following.collect()
+    }
+
     /// Waits until a webhook has arrived, or a push or a poll has ended.
     pub async fn woken(&self) {
         self.work.wake.notified().await;
@@ -70,7 +85,11 @@ impl Autopilot {
     fn start_poll(&self, name: &Name, settings: &GitSettings, remote: &GitRemote) -> Option<Duration> {
         let mut polls = self.work.polls();
         let last = polls.get(name).filter(|last| last.settings == *settings);
-        let interval = |last: &Poll| if last.is_requested { WEBHOOK_INTERVAL } else { remote.interval().duration() };
+        let interval = |last: &Poll| match (last.is_requested, &last.failure) {
+            (true, _) => WEBHOOK_INTERVAL,
+            (false, Some(_)) => remote.interval().duration().min(RETRY_INTERVAL),
+            (false, None) => remote.interval().duration(),
+        };
         if let Some(wait) = last.map(|last| interval(last).saturating_sub(last.began.elapsed())).filter(|wait| !wait.is_zero()) {
             return Some(wait);
         }
@@ -134,7 +153,8 @@ impl Autopilot {
         self.stacks.check_idle(&if previews.is_some() { super::previews::name_of(&origin)? } else { name.clone() })?;
         let fetched = remote.fetch(branch).await;
         let id = fetched.as_deref().unwrap_or(listed).to_owned();
-        let record = async || self.record(name, &|git| drop(git.tried.insert(branch.to_owned(), id.clone()))).await;
+        let attempt =
+            CommitAttempt { commit: id.clone(), replaces: self.current_build(name).map(|build| build.image), error: None };
         let output = StepOutput::default();
         let commit =
             Commit { repository: remote.local, id: &id, author: &author, show: &|line| output.add(line), data_server: None };
@@ -150,7 +170,7 @@ impl Autopilot {
                 return Err(Error::unreachable("its settings were changed during the build, which starts again"));
             }
             // The commit is recorded first, so that no new leader runs its release command again.
-            record().await?;
+            self.record_attempt(&origin, &attempt, false).await?;
             let Some(pending) = pending else { return self.release(&self.follower(name), name, commit, request).await };
             let creator = pending.creator.in_project(&self.cluster.state(), name.project(), cluster::clock::now())?;
             self.release(&creator, name, commit, DesignRequest { source: request.source, ..pending.settings.to_request()? })
@@ -158,13 +178,26 @@ impl Autopilot {
             self.delete_pending(name).await
         };
         match Box::pin(deployed).await {
-            Err(error) if error.kind == Kind::Unreachable => return Err(error),
+            Err(error) if error.kind == Kind::Unreachable => Err(error),
             Err(error) => {
-                self.report(name, format!("commit {} of {branch} is not deployed: {error}", StackBuild::abbreviate(&id)))
+                self.report(name, format!("commit {} of {branch} is not deployed: {error}", StackBuild::abbreviate(&id)));
+                // Further lines quote the build's output, which stays in the event.
+                let error = error.message.lines().next().map(str::to_owned);
+                self.record_attempt(&origin, &CommitAttempt { error, ..attempt.clone() }, false).await
             }
-            Ok(()) => {}
+            Ok(()) => self.record_attempt(&origin, &attempt, true).await,
         }
-        record().await
+    }
+
+    /// Records that a commit of a branch has been tried. For the application's own branch, also keeps the attempt until it succeeds.
+    async fn record_attempt(&self, origin: &PreviewOrigin, attempt: &CommitAttempt, has_succeeded: bool) -> Result<()> {
+        self.record(&origin.stack, &|git| {
+            git.tried.insert(origin.branch.clone(), attempt.commit.clone());
+            if git.settings.deploys(&origin.branch) {
+                git.attempt = (!has_succeeded).then(|| attempt.clone());
+            }
+        })
+        .await
     }
 
     /// Returns the actor that applies a followed branch. It has the rights of the stack's token, because that token can change the

@@ -1,12 +1,14 @@
 //! Evaluates, stores and lists alerts. `plan::alerts` decides, and [`crate::monitoring::webhooks`] delivers.
 
 mod observer;
+mod service_probes;
 mod settings;
 
 pub use observer::Observer;
+pub use service_probes::ServiceProbes;
 pub use settings::ProjectRules;
 
-use crate::monitoring::explain::Explainer;
+use crate::monitoring::explain::{Explainer, MeasuredProblems};
 use admit::Actor;
 use api::{
     Name, Result, Target, Timestamp,
@@ -28,6 +30,8 @@ const BATCH: usize = 32;
 pub struct Alerts {
     cluster: Cluster,
     stored: Arc<Mutex<Stored>>,
+    /// The measured problems of the latest evaluation.
+    pub(crate) measured: MeasuredProblems,
 }
 
 /// This manager's copy of the stored alerts and rules. It is read on first use.
@@ -66,7 +70,7 @@ fn settings_of(rules: &BTreeMap<ProjectId, ProjectRules>, project: ProjectId) ->
 
 impl Alerts {
     pub fn new(cluster: &Cluster) -> Self {
-        Self { cluster: cluster.clone(), stored: Arc::default() }
+        Self { cluster: cluster.clone(), stored: Arc::default(), measured: MeasuredProblems::default() }
     }
 
     async fn load(&self) -> Result<MutexGuard<'_, Stored>> {
@@ -106,10 +110,19 @@ impl Alerts {
     /// Fires and resolves alerts, stores the changes, and returns all alerts.
     pub async fn evaluate(&self, observed: &Observations, explainer: &Explainer) -> Result<Vec<Alert>> {
         let mut stored = self.load().await?;
+        self.measured.replace(observed.measured.problems.clone());
         self.step(&mut stored, observed, explainer);
         stored.apply_silences();
-        self.save(&mut stored).await?;
+        if !self.is_store_unwritable() {
+            self.save(&mut stored).await?;
+        }
         Ok(stored.all().cloned().collect())
+    }
+
+    /// Whether this is the only manager, and its disk fails. Its alerts are then sent first, and stored once the disk works.
+    fn is_store_unwritable(&self) -> bool {
+        let state = self.cluster.state();
+        state.disk_problem(self.cluster.server()).is_some() && state.managers().len() == 1
     }
 
     fn step(&self, Stored { tracker, rules, .. }: &mut Stored, observed: &Observations, explainer: &Explainer) {

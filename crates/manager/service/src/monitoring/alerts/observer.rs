@@ -19,7 +19,7 @@ use cluster::clock;
 use futures_util::{StreamExt as _, future::join_all, stream};
 use plan::{
     ChainBuilder,
-    alerts::{DiskSample, Observations},
+    alerts::{DiskSample, Measured, Observations},
 };
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -60,6 +60,12 @@ impl Observer {
             self.ask_volumes(state).await;
         }
         self.round += 1;
+        &self.observed
+    }
+
+    /// Returns the latest measurements, together with the problems that other services have found.
+    pub fn with_measured(&mut self, measured: Measured) -> &Observations {
+        self.observed.measured = measured;
         &self.observed
     }
 
@@ -121,7 +127,7 @@ impl Observer {
 }
 
 /// Returns the answers that arrive within [`TIMEOUT`].
-async fn answers<T>(calls: Vec<impl Future<Output = Option<T>>>) -> Vec<T> {
+pub(super) async fn answers<T>(calls: Vec<impl Future<Output = Option<T>>>) -> Vec<T> {
     let all: Vec<_> = stream::iter(calls).buffer_unordered(CONCURRENCY).take_until(sleep(TIMEOUT)).collect().await;
     all.into_iter().flatten().collect()
 }

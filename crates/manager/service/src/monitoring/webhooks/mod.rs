@@ -1,5 +1,6 @@
 //! Delivers events to webhooks, and alerts to webhooks and channels. Each receiver has its own workers, so a slow one does not
-//! delay the others. Failed deliveries create no events or alerts, because those would be sent and fail in turn.
+//! delay the others. Failed deliveries create no events, because those would be sent and fail in turn. A receiver that keeps
+//! failing is one alert, whose delivery to that receiver shows when it works again.
 
 mod alerts;
 mod events;
@@ -15,6 +16,7 @@ use admit::Actor;
 use api::{
     ClusterState, Name,
     alert::Alert,
+    problem::Problem,
     project::ProjectScope,
     resource::{
         Kind, Record, Records,
@@ -68,6 +70,17 @@ impl Webhooks {
             WebhookStatus { name: record.name.clone(), deliveries: deliveries.unwrap_or_default() }
         };
         self.cluster.state().records.in_scope(kind, scope).map(one).collect()
+    }
+
+    /// Returns the problems of the webhooks and channels that do not deliver.
+    pub fn problems(&self) -> Vec<Problem> {
+        let running: Vec<Arc<Receiver>> = self.receivers().values().cloned().collect();
+        let problems = running.iter().filter_map(|receiver| {
+            let record = receiver.record()?;
+            let deliveries = Deliveries { disabled: receiver.is_disabled(&record), ..receiver.statistics().clone() };
+            plan::diagnosis::due_work::of_receiver(&record, &deliveries)
+        });
+        problems.collect()
     }
 
     /// Hands the workers the committed result of an evaluation: the alerts that fire and those that resolved recently, with

@@ -185,7 +185,8 @@ fn candidate(state: &ClusterState, group: &Group, server: &Name, stopped: Timest
         (loss, is_fresh) = (loss.max(own), is_fresh && own <= volume.replication?.rpo);
     }
     let fits = admit::volume::moves::state_after_move(state, group, server, clock::now()).is_ok();
-    let is_schedulable = state.servers.get(server).is_some_and(|spec| spec.is_schedulable());
+    let is_schedulable =
+        state.servers.get(server).is_some_and(|spec| spec.is_schedulable()) && state.disk_problem(server).is_none();
     Some(Candidate { server: server.clone(), loss, is_fresh, fits, is_schedulable })
 }
 

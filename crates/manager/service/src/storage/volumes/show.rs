@@ -52,6 +52,7 @@ impl Volumes {
     pub(super) async fn details(&self, state: &ClusterState, view: VolumeView) -> VolumeDetails {
         let (name, record) = (view.name.clone(), view.record.clone().unwrap_or_default());
         let mut problems = [self.tracker.errors(&name), failover_problems(state, &record)].concat();
+        problems.extend(view.server.as_ref().and_then(|server| plan::diagnosis::unwritable_volume(state, &name, server)));
         let mut details = VolumeDetails {
             capabilities: record.capabilities(),
             path: None,

@@ -35,6 +35,8 @@ impl Instance {
                 output.write_all(br#"{"replicating": false}"#).await
             }
             ["status"] => output.write_all(b"{}").await,
+            ["test_commit"] if self.volume.join(super::READ_ONLY_FILE).exists() => output.write_all(br#""read_only""#).await,
+            ["test_commit"] => output.write_all(br#""committed""#).await,
             ["catch_up"] => self.catch_up(),
             ["is_level"] => self.check_level(input),
             ["upgrade_state"] => output.write_all(self.upgrade_state()?.as_bytes()).await,

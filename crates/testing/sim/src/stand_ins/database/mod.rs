@@ -31,6 +31,8 @@ const RECEIVED_FILE: &str = "received.json";
 const POSITION_FILE: &str = "changes.state";
 /// The file in the volume that keeps a replica from receiving.
 const DISCONNECTED_FILE: &str = "disconnected";
+/// The file in the volume that makes a primary fail the test of a commit.
+const READ_ONLY_FILE: &str = "read-only";
 /// The file that shows that a session has locked the table.
 const LOCKED_FILE: &str = "locked";
 /// The file in the volume with the term of the replica that the data belongs to.
@@ -138,6 +140,12 @@ impl Instance {
     /// Makes every dump wait for ever, as a session that has locked a table does.
     pub fn lock_table(&self) -> io::Result<()> {
         fs::write(self.volume.join(LOCKED_FILE), "")
+    }
+
+    /// Makes a primary report that it is read-only, or ends that.
+    pub fn set_read_only(&self, is_read_only: bool) -> io::Result<()> {
+        let file = self.volume.join(READ_ONLY_FILE);
+        if is_read_only { fs::write(file, "") } else { fs::remove_file(file) }
     }
 
     /// Makes a replica receive nothing from now on.

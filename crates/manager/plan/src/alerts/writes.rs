@@ -1,0 +1,74 @@
+//! Detects disks, volumes, shares and pools that cannot be written.
+
+use super::{AlertKey, Detection, Inputs, Symptom};
+use crate::storage::{shared, volume::is_shared};
+use api::{
+    Name,
+    alert::Condition,
+    cluster::server::Liveness,
+    object::{ObjectKind, ObjectRef},
+    problem::{Problem, ProblemCode},
+    project::ProjectId,
+    report::Report,
+    resource::Record,
+    volume::shared_health::StorageState,
+};
+
+pub(super) fn detect(inputs: &Inputs<'_>, found: &mut Detection) {
+    let state = inputs.state;
+    for report in state.reports.values().filter(|report| state.liveness(&report.server) == Liveness::Alive) {
+        match report.disk_problem() {
+            Some(problem) => disk(inputs, report, problem, found),
+            None => found.symptoms.extend(report.coded_problems.iter().filter_map(volume)),
+        }
+    }
+    found.symptoms.extend(shared::sources(state).filter_map(|(record, _)| storage(inputs, record)));
+    for key in inputs.firing.iter().filter(|key| key.condition == Condition::DiskFailing) {
+        let server = state.servers.get(key.object.name.as_str()).filter(|_| key.object.kind == ObjectKind::Server);
+        if server.is_some_and(|server| state.liveness(&server.name) != Liveness::Alive) {
+            found.unknown.insert(key.clone());
+        }
+    }
+}
+
+fn disk_key(server: &Name, project: ProjectId) -> AlertKey {
+    AlertKey { condition: Condition::DiskFailing, project, object: ObjectRef::new(ObjectKind::Server, server) }
+}
+
+/// Describes a server's disk for the default project, and for every other project that has a volume on it.
+fn disk(inputs: &Inputs<'_>, report: &Report, problem: &Problem, found: &mut Detection) {
+    let (state, server) = (inputs.state, &report.server);
+    let symptom = |next: String| Symptom::new(format!("the disk of {server} cannot be written"), problem.description(), next);
+    found.symptoms.insert(disk_key(server, ProjectId::DEFAULT), symptom(format!("roost why {server}")));
+    for name in report.usage.volumes.iter().filter(|name| !is_shared(state, name)) {
+        if state.volumes.get(name).is_none_or(|volume| volume.holder.as_ref().is_none_or(|holder| holder == server)) {
+            let entry = found.symptoms.entry(disk_key(server, ProjectId::of(name)));
+            let own = entry.or_insert_with(|| symptom("roost volume list".to_owned()));
+            own.consequences.push(format!("volume {name} cannot be written"));
+        }
+    }
+}
+
+fn volume(problem: &Problem) -> Option<(AlertKey, Symptom)> {
+    let object = problem.object.as_ref().filter(|_| problem.code == ProblemCode::VolumeUnwritable)?;
+    let name = &object.name;
+    let symptom =
+        Symptom::new(format!("volume {name} cannot be written"), problem.to_string(), format!("roost volume show {name}"));
+    Some((AlertKey::new(Condition::DiskFailing, object.clone()), symptom))
+}
+
+/// Describes a share or pool that is down, or to which a test write has failed.
+fn storage(inputs: &Inputs<'_>, record: &Record) -> Option<(AlertKey, Symptom)> {
+    let (health, kind, name) = (shared::health(inputs.state, record)?, record.spec.kind(), &record.name);
+    let (what, problem) = if health.state == StorageState::Down {
+        ("is down", health.coded_problems.first()?)
+    } else {
+        ("refuses writes", health.coded_problems.iter().find(|problem| problem.code == ProblemCode::StorageUnwritable)?)
+    };
+    let root = health.parts.iter().find_map(|part| {
+        let disk = inputs.state.disk_problem(&part.server).map(|_| disk_key(&part.server, ProjectId::DEFAULT));
+        disk.or_else(|| inputs.lost(&part.server, ProjectId::DEFAULT))
+    });
+    let symptom = Symptom::new(format!("{} {name} {what}", kind.as_str()), problem.to_string(), format!("roost why {name}"));
+    Some((AlertKey::new(Condition::DiskFailing, ObjectRef::new(kind, name)), Symptom { root, ..symptom }))
+}

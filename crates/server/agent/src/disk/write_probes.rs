@@ -1,0 +1,162 @@
+//! Tests the server's disks by writing to them: that of the state directory, and those of the volumes that are on another file
+//! system. A disk that hangs blocks one thread for each directory, because no test starts before the previous one has returned.
+
+use crate::engine::{context::AgentContext, state::State};
+use base::{
+    disk::{HANGS, test_write},
+    env::{next_tick, timer},
+    supervise::Scope,
+};
+use model::{
+    object::{ObjectKind, ObjectRef},
+    plan::Wanted,
+    problem::{Problem, ProblemCode},
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    os::unix::fs::MetadataExt as _,
+    path::Path,
+    pin::pin,
+    sync::Arc,
+    time::Duration,
+};
+use tokio::{
+    sync::oneshot::{self, error::TryRecvError},
+    time::{Instant, sleep_until, timeout},
+};
+
+/// The time between two rounds of tests.
+const PERIOD: Duration = Duration::from_secs(10);
+/// A test that takes longer than this hangs. A disk that is merely busy can take several seconds for a flush.
+const HANG_TIMEOUT: Duration = Duration::from_secs(15);
+/// The most volumes without a fault that one round tests, so that the cost does not grow with their number.
+const VOLUMES_PER_ROUND: usize = 4;
+/// The name of a test's file, where it needs one.
+const FILE_NAME: &str = ".roost-write-test";
+
+/// Tests the disk of the state directory until shutdown.
+pub async fn watch_state_disk(ctx: Arc<AgentContext>) -> Result<(), String> {
+    loop {
+        sleep_until(next_tick(PERIOD)).await;
+        let directory = ctx.state_dir.clone();
+        let mut test = pin!(Scope::blocking(move || test_write(&directory, FILE_NAME)));
+        let outcome = timeout(HANG_TIMEOUT, &mut test).await;
+        let hangs = outcome.is_err();
+        let fault = outcome.unwrap_or_else(|_| Ok(Some(HANGS.to_owned())))?;
+        let problem = fault.map(|fault| Problem::new(ProblemCode::DiskFailing).with_fact("fault", fault));
+        ctx.lock().disk_hangs = hangs;
+        ctx.set_problem("disk writes", problem.map(|problem| problem.with_remedy(format!("roost server drain {}", ctx.server))));
+        if hangs {
+            // The problem stays until a later test is in time, so that a very slow disk does not come and go.
+            test.await?;
+        }
+    }
+}
+
+/// The tests of one volume.
+#[derive(Default)]
+struct VolumeProbe {
+    /// When the latest test began.
+    began: Option<Instant>,
+    /// The outcome of the test that has not been collected yet.
+    running: Option<oneshot::Receiver<Option<String>>>,
+    fault: Option<String>,
+}
+
+impl VolumeProbe {
+    fn start(&mut self, ctx: &AgentContext, volume: &str) {
+        let (directory, (sender, outcome)) = (ctx.volumes.join(volume), oneshot::channel());
+        (self.began, self.running) = (Some(timer()), Some(outcome));
+        ctx.scope.job(async move {
+            let fault = Scope::blocking(move || test_write(&directory, FILE_NAME)).await.ok().flatten();
+            let _ = sender.send(fault);
+        });
+    }
+
+    /// Takes the outcome of the running test, or notes that it hangs.
+    fn collect(&mut self, now: Instant) {
+        let Some(outcome) = self.running.as_mut().map(oneshot::Receiver::try_recv) else { return };
+        if outcome != Err(TryRecvError::Empty) {
+            (self.running, self.fault) = (None, outcome.ok().flatten());
+        } else if self.began.is_some_and(|began| now >= began + HANG_TIMEOUT) {
+            self.fault = Some(HANGS.to_owned());
+        }
+    }
+}
+
+/// Tests the volumes that are in use and not on the disk of the state directory, until shutdown.
+pub async fn watch_volumes(ctx: Arc<AgentContext>) -> Result<(), String> {
+    let mut tests: BTreeMap<String, VolumeProbe> = BTreeMap::new();
+    loop {
+        sleep_until(next_tick(PERIOD)).await;
+        let mut names = written_volumes(&ctx.lock());
+        if !names.is_empty() {
+            let own = Arc::clone(&ctx);
+            names = Scope::blocking(move || on_other_file_systems(&own, names)).await?;
+        }
+        tests.values_mut().for_each(|test| test.collect(timer()));
+        tests.retain(|name, test| names.contains(name) || test.running.is_some());
+        for name in names {
+            tests.entry(name).or_default();
+        }
+        publish(&ctx, &tests);
+        start_due(&ctx, &mut tests);
+    }
+}
+
+/// Returns the local volumes to which the programs of started pods may write. A pod that keeps crashing counts too.
+fn written_volumes(state: &State) -> BTreeSet<String> {
+    let started = state.pods.iter().filter(|(id, pod)| pod.status.is_some() && state.volume_block(**id, timer()).is_none());
+    let desired = started.filter_map(|(id, _)| state.desired(*id)).filter(|desired| desired.pod.wanted == Wanted::Run);
+    let mounts = desired.flat_map(|desired| &desired.template.containers).flat_map(|container| &container.mounts);
+    let names = mounts.filter(|mount| !mount.read_only && !mount.source.starts_with('/')).map(|mount| mount.source.clone());
+    names.filter(|name| state.volume(name).is_none_or(|volume| !volume.storage.driver.capabilities().shared)).collect()
+}
+
+fn on_other_file_systems(ctx: &AgentContext, mut volumes: BTreeSet<String>) -> BTreeSet<String> {
+    // A file system that has shut down after an error refuses this call too, and so is tested.
+    let device = |path: &Path| path.metadata().ok().map(|found| found.dev());
+    let own = device(&ctx.state_dir);
+    volumes.retain(|name| device(&ctx.volumes.join(name)) != own);
+    volumes
+}
+
+/// Starts a test of each volume with a fault, and of the others that have waited longest.
+fn start_due(ctx: &AgentContext, tests: &mut BTreeMap<String, VolumeProbe>) {
+    let mut idle: Vec<_> = tests.iter_mut().filter(|(_, test)| test.running.is_none()).collect();
+    idle.sort_by_key(|(_, test)| (test.fault.is_none(), test.began));
+    let faulty = idle.iter().filter(|(_, test)| test.fault.is_some()).count();
+    for (name, test) in idle.into_iter().take(faulty + VOLUMES_PER_ROUND) {
+        test.start(ctx, name);
+    }
+}
+
+fn publish(ctx: &AgentContext, tests: &BTreeMap<String, VolumeProbe>) {
+    let faults = tests.iter().filter_map(|(name, test)| Some((name, test.fault.as_ref()?)));
+    let problems = Vec::from_iter(faults.map(|(name, fault)| {
+        let problem = Problem::new(ProblemCode::VolumeUnwritable).with_object(ObjectRef::new(ObjectKind::Volume, name));
+        problem.with_fact("volume", name).with_fact("server", &ctx.server).with_fact("fault", fault)
+    }));
+    let before = std::mem::replace(&mut ctx.lock().unwritable_volumes, problems.clone());
+    if before != problems {
+        ctx.dirty.wake();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_volume_has_a_fault_while_its_test_hangs() {
+        let (began, (sender, outcome)) = (timer(), oneshot::channel());
+        let mut test = VolumeProbe { began: Some(began), running: Some(outcome), fault: None };
+        test.collect(began + PERIOD);
+        assert_eq!(test.fault, None);
+        test.collect(began + PERIOD * 2);
+        assert_eq!(test.fault.as_deref(), Some(HANGS));
+        sender.send(None).unwrap();
+        test.collect(began + PERIOD * 3);
+        assert!(test.fault.is_none() && test.running.is_none());
+    }
+}
