@@ -62,3 +62,67 @@ fn a_full_volume_is_reported_until_it_grows() {
     ok(lab, "volume grow data 256M");
     wait_at_most(540, lab, &[]);
 }
+
+/// Starts a cluster in which the machine's own disk, which may be nearly full, raises no alert.
+fn quiet_cluster(servers: u16, apps: &[&str]) -> Lab {
+    let lab = cluster(servers, apps);
+    ok(&lab, "alert settings --disk-percent 100 --resolve-after 10s");
+    lab
+}
+
+#[test]
+#[ignore = "long: waits for the default delays"]
+fn a_database_that_answers_but_cannot_commit_is_reported() {
+    let lab = &quiet_cluster(1, &["postgresql"]);
+    ok(lab, "adddb postgresql s1 ann shop -n db");
+    let configure = |change: &str| {
+        let sql = format!("SET default_transaction_read_only = off;\nALTER SYSTEM {change};\nSELECT pg_reload_conf();\n");
+        lab.command(&["db", "shell", "db"]).stdin(sql).run().assert_code(0);
+    };
+    for (setting, says) in [("synchronous_standby_names", "does not finish"), ("default_transaction_read_only", "read-only")] {
+        configure(&format!("SET {setting} = 'yes'"));
+        wait_for(lab, &["database db cannot commit"]);
+        assert!(lab.roost(&["why", "db"]).stdout.contains(says));
+        configure(&format!("RESET {setting}"));
+        wait_for(lab, &[]);
+    }
+}
+
+#[test]
+#[ignore = "long: waits for the default delays"]
+fn a_floating_ip_is_split_while_vrrp_is_blocked() {
+    let lab = &quiet_cluster(3, &["keepalived"]);
+    ok(lab, "addvip s2 s3 10.200.0.100");
+    let nft = |rules: &str| drop(lab.exec_on("s3", &["nft", rules]).run().assert_code(0));
+    nft(
+        "add table ip test; add chain ip test raw { type filter hook prerouting priority -300; }; add rule ip test raw ip protocol 112 drop",
+    );
+    wait_for(lab, &["the floating IP of vip1 is split"]);
+    assert!(lab.roost(&["why", "vip1"]).stdout.contains("between s2 and s3"));
+    nft("delete table ip test");
+    wait_for(lab, &[]);
+}
+
+/// A guard that keeps a file system of s1 frozen until it is dropped.
+struct Frozen<'a>(&'a Lab, &'a str);
+
+impl Drop for Frozen<'_> {
+    fn drop(&mut self) {
+        self.0.exec_on("s1", &["fsfreeze", "--unfreeze", self.1]).run();
+    }
+}
+
+#[test]
+#[ignore = "long: waits for the default delays"]
+fn a_share_on_a_frozen_disk_is_reported() {
+    let lab = &quiet_cluster(1, &[]);
+    let disk = lab.files().join("disk").display().to_string();
+    let script = "truncate -s 64M $0.img && mkfs.ext4 -q $0.img && mkdir $0 && mount -o loop $0.img $0";
+    lab.exec_on("s1", &["sh", "-c", script, &disk]).run().assert_code(0);
+    ok(lab, &format!("addshare media s1 {disk}/media"));
+    let frozen = Frozen(lab, &disk);
+    lab.exec_on("s1", &["fsfreeze", "--freeze", &disk]).run().assert_code(0);
+    wait_for(lab, &["share media refuses writes"]);
+    drop(frozen);
+    wait_for(lab, &[]);
+}

@@ -87,3 +87,20 @@ fn the_output_of_a_failed_build_is_in_its_event_and_not_in_the_managers_log() {
     eventually(TIMEOUT, "the event is logged", || log().contains("is not deployed"));
     assert!(!log().contains("token42"), "{}", log());
 }
+
+#[test]
+#[ignore = "long: waits for an alert"]
+fn a_commit_that_does_not_build_raises_an_alert() {
+    let lab = &Lab::with_tiny(1);
+    let (source, _server) = (Source::new(lab, "shop"), serve(lab));
+    source.write("Dockerfile", "FROM tiny\nRUN exit 1\n");
+    source.commit("one");
+    ok(lab, "image share tiny");
+    ok(lab, "alert settings --fire-after 1s");
+    lab.command(&words("secret add login")).stdin("ci:open").run().assert_code(0);
+    ok(lab, &format!("stack git shop --follow {URL} --login login --every 5s"));
+    eventually(TIMEOUT * 2, "an alert fires", || {
+        ok(lab, "alert list").stdout.contains("the latest commit of shop is not deployed")
+    });
+    assert!(lab.roost(&words("why shop")).stdout.contains("is not deployed"));
+}

@@ -5,6 +5,7 @@ mod paths;
 mod problems;
 mod quiet;
 mod rules;
+mod undone_work;
 
 use crate::commands::{
     harness::{Lab, advance, block_on, ok},
