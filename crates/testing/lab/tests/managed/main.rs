@@ -16,6 +16,7 @@ mod flockport;
 mod history;
 mod host_config;
 mod l4_balancers;
+mod partial_faults;
 mod projects;
 mod proxying;
 mod rollouts;
