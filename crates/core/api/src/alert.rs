@@ -26,6 +26,8 @@ pub enum Condition {
     SiteDown,
     /// A site answers many requests with a 5xx status.
     SiteErrors,
+    /// A database's primary is on a lost server.
+    DatabaseDown,
     /// A job or container keeps crashing or failing its checks.
     CrashLoop,
     /// A server's disk, a volume, a share or a pool cannot be written.
@@ -60,12 +62,13 @@ pub enum Condition {
 }
 
 impl Condition {
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 20] = [
         Self::QuorumLost,
         Self::ServerLost,
         Self::PathBroken,
         Self::SiteDown,
         Self::SiteErrors,
+        Self::DatabaseDown,
         Self::CrashLoop,
         Self::DiskFailing,
         Self::DatabaseUnwritable,
@@ -90,6 +93,7 @@ impl Condition {
             Self::PathBroken => "path_broken",
             Self::SiteDown => "site_down",
             Self::SiteErrors => "site_errors",
+            Self::DatabaseDown => "database_down",
             Self::CrashLoop => "crash_loop",
             Self::DiskFailing => "disk_failing",
             Self::DatabaseUnwritable => "database_unwritable",
@@ -116,7 +120,8 @@ impl Condition {
     /// Whether the condition is an outage, and not a warning of one.
     pub const fn is_critical(self) -> bool {
         matches!(self, Self::QuorumLost | Self::ServerLost | Self::SiteDown | Self::SiteErrors | Self::CrashLoop)
-            || matches!(self, Self::PathBroken | Self::DiskFailing | Self::DatabaseUnwritable | Self::AddressSplit)
+            || matches!(self, Self::PathBroken | Self::DiskFailing | Self::AddressSplit)
+            || matches!(self, Self::DatabaseDown | Self::DatabaseUnwritable)
     }
 }
 
@@ -141,7 +146,7 @@ pub struct Alert {
     pub project_id: ProjectId,
     /// The object that has the problem.
     pub object: ObjectRef,
-    /// The problem in a few words, such as `site shop.example.org is down`.
+    /// The effect that users feel most and its cause, such as `site shop.example.org is down, because job web keeps failing`.
     pub summary: String,
     /// The cause, as `roost why` words it.
     pub cause: String,

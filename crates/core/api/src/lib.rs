@@ -9,6 +9,7 @@ mod codecs;
 pub mod drill;
 pub mod env_file;
 pub mod history;
+pub mod incident;
 pub mod object;
 pub mod operation;
 pub mod project;

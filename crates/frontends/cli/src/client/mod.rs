@@ -4,6 +4,7 @@ pub mod change;
 pub mod changes;
 pub mod connect;
 pub mod contexts;
+pub mod incidents;
 pub mod named_stack;
 pub mod operation;
 pub mod operation_progress;

@@ -2,7 +2,7 @@
 
 use super::stack;
 use crate::{
-    client::named_stack,
+    client::{incidents, named_stack},
     output::{self, Format, request_chain},
     parser::{time::TimeArg, values::PairArg},
 };
@@ -118,6 +118,10 @@ pub async fn events(client: &Client, args: EventsArgs) -> Result<()> {
 
 /// Runs `roost why`.
 pub async fn why(client: &Client, args: WhyArgs) -> Result<u8> {
+    // An object's own checks can pass while its users get no answer, so its incidents come first.
+    if args.output == Format::Table {
+        incidents::lines_about(client, &args.what).await.iter().try_for_each(|line| output::print(&format!("{line}\n")))?;
+    }
     let (view, code) = match Box::pin(explain_object(client, &args)).await {
         Err(error) if error.kind == api::Kind::NotFound => (named_stack::find(client, &args.what).await?.ok_or(error)?, 0),
         Ok(code) if args.output == Format::Table => match named_stack::find(client, &args.what).await {

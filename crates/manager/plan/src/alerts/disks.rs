@@ -4,7 +4,7 @@ use super::{AlertKey, Detection, Inputs, Symptom};
 use api::{
     Bytes, Span, Timestamp,
     alert::{AlertSettings, Condition},
-    object::ObjectKind,
+    object::{ObjectKind, ObjectRef},
     problem::ProblemCode,
 };
 
@@ -83,11 +83,18 @@ pub(super) fn detect(inputs: &Inputs<'_>, found: &mut Detection) {
     }
 }
 
+/// Whether a disk or volume has so little space left that writes may fail, as opposed to being above its alert's threshold.
+pub(super) fn is_full(inputs: &Inputs<'_>, object: &ObjectRef) -> bool {
+    let report = inputs.state.reports.get(object.name.as_str()).filter(|_| object.kind == ObjectKind::Server);
+    let last = inputs.observed.disks.get(object).and_then(|trend| trend.0.last());
+    report.is_some_and(|report| report.read_problems().iter().any(|problem| problem.code == ProblemCode::DiskNearlyFull))
+        || last.is_some_and(|last| last.free.0.saturating_mul(99) <= last.used.0)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::alerts::Observations;
-    use api::object::ObjectRef;
 
     /// Judges a disk of 1,000 GB after each minute, and returns the last problem that it had.
     fn problem(minutes: u64, is_firing: bool, used: impl Fn(u64) -> u64) -> Option<&'static str> {

@@ -1,7 +1,10 @@
-//! Decides which alerts fire. [`detect`] lists what is wrong at one moment, and [`Tracker`] turns what lasts into alerts.
+//! Decides which alerts fire. [`detect`] lists what is wrong at one moment, [`report`] groups that by its causes, and [`Tracker`]
+//! turns what lasts into alerts.
 
 mod data;
+mod dependencies;
 mod disks;
+mod incidents;
 mod paths;
 mod service_probes;
 mod sites;
@@ -11,6 +14,7 @@ mod workloads;
 mod writes;
 
 pub use disks::{DiskSample, DiskTrend};
+pub use incidents::report;
 pub use service_probes::{CommitOutcome, CommitTests, Measured, report_split_addresses, vrrp_containers};
 pub use sites::probe_targets;
 pub use tracker::{AlertRecord, Tracker};
@@ -63,6 +67,12 @@ pub struct Symptom {
     pub since: Option<Timestamp>,
     /// Effects that have no condition of their own.
     pub consequences: Vec<String>,
+    /// The objects that have those effects.
+    pub affected: Vec<ObjectRef>,
+    /// How the title of an effect names this problem together with its own cause. By default, a title names the deepest cause.
+    pub as_cause: Option<String>,
+    /// The database whose replica `next_command` promotes. That command is then the one of the whole incident.
+    pub promote: Option<Name>,
 }
 
 impl Symptom {
@@ -77,6 +87,8 @@ pub struct Detection {
     pub symptoms: BTreeMap<AlertKey, Symptom>,
     /// What could not be checked. Such an alert neither fires nor resolves.
     pub unknown: BTreeSet<AlertKey>,
+    /// The problems that a silence covers. The caller of [`Tracker::step`] adds them.
+    pub silenced: BTreeSet<AlertKey>,
 }
 
 /// The measurements that are not part of the cluster state.
@@ -124,6 +136,8 @@ pub fn detect(inputs: &Inputs<'_>) -> Detection {
     data::detect(inputs, &mut found);
     writes::detect(inputs, &mut found);
     undone_work::detect(inputs, &mut found);
+    // These two steps read what all detectors have found.
+    dependencies::link(inputs, &mut found);
     workloads::add_lost_servers(inputs, &mut found);
     found
 }

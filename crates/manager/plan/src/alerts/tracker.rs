@@ -1,9 +1,14 @@
 //! Turns problems that last into alerts, and resolves the alerts whose problems have ended.
 
-use super::{AlertKey, Detection, Inputs, Symptom};
+use super::{
+    AlertKey, Detection, Inputs,
+    incidents::{Group, first_line},
+};
 use api::{
     Name, Span, Timestamp,
     alert::{Alert, Condition},
+    incident::Incident,
+    object::ObjectKind,
     view::Explanation,
 };
 use serde::{Deserialize, Serialize};
@@ -15,13 +20,10 @@ const MAX_ALERTS: usize = 1_000;
 const MAX_SIMILAR: usize = 100;
 /// The most alerts that one step describes. An explanation may try a placement.
 const MAX_DESCRIBED: usize = 50;
-const MAX_CONSEQUENCES: usize = 20;
 /// The most problems that an alert remembers as its consequences.
 const MAX_COVERED: usize = 1_000;
 const MAX_FACTS: usize = 3;
 const MAX_LOG_LINES: usize = 10;
-/// The most characters of a log line or a fact.
-const MAX_LINE: usize = 300;
 const RETENTION: Span = Span::seconds(3 * 86_400);
 /// How often the text of a firing alert is brought up to date.
 const REFRESH: Span = Span::seconds(600);
@@ -48,8 +50,18 @@ struct Watch {
     first_seen: Timestamp,
     last_seen: Timestamp,
     described: Timestamp,
-    /// The summaries of the problems that have followed from this one since it was last described.
-    effects: BTreeMap<AlertKey, String>,
+    /// When the alert of its cause last reported this problem. Its own delay starts no earlier.
+    reported: Timestamp,
+    /// The problem that the alert's title starts with.
+    headline: Option<AlertKey>,
+    /// The `site_errors` of the sites that have failed for this cause since it was last described.
+    site_errors: BTreeSet<AlertKey>,
+}
+
+impl Watch {
+    fn delay_start(&self) -> Timestamp {
+        self.first_seen.max(self.reported)
+    }
 }
 
 /// The alerts of a cluster. Only the records are stored, so a new leader starts its delays again.
@@ -73,38 +85,47 @@ impl Tracker {
     /// Fires, updates and resolves alerts.
     pub fn step(&mut self, inputs: &Inputs<'_>, mut found: Detection, explain: Explain<'_>) {
         let mut firing = self.firing();
-        self.absorb_consequences(inputs, &mut found, &firing);
+        self.drop_reported_errors(inputs, &mut found, &firing);
         self.watches.retain(|key, _| firing.contains_key(key) || found.symptoms.contains_key(key));
         self.resolve(inputs, &found, &firing);
+        let reporters: BTreeMap<_, _> = found.symptoms.keys().map(|key| (key, self.reporter(&found, &firing, key))).collect();
         let mut budget = MAX_DESCRIBED;
-        for (key, symptom) in &found.symptoms {
+        for group in Group::all(&reporters) {
+            let (key, headline, since) = (group.key, group.headline(), self.observe(&group, &found, inputs.now));
             let watch = self.watch(key, inputs.now);
-            watch.last_seen = inputs.now;
-            watch.first_seen = watch.first_seen.min(symptom.since.unwrap_or(inputs.now));
             let is_due = if firing.contains_key(key) {
                 inputs.now.since(watch.described) >= REFRESH
+                    || *watch.headline.get_or_insert_with(|| headline.clone()) != *headline
             } else {
-                let delay = match key.condition {
-                    // The next run may succeed before the delay has passed.
-                    Condition::RunFailed => Span(0),
-                    // A test write has already waited for its period and its timeout.
-                    Condition::DiskFailing | Condition::DatabaseUnwritable => {
-                        Span((inputs.settings)(key.project).fire_after.0 / 2)
-                    }
-                    _ => (inputs.settings)(key.project).fire_after,
-                };
-                inputs.now.since(watch.first_seen) >= delay && has_room(&firing, key)
+                inputs.now.since(since) >= delay(inputs, key) && has_room(&firing, key)
             };
-            if !is_due || budget == 0 {
-                continue;
+            if is_due && budget > 0 {
+                (budget, watch.described, watch.headline) = (budget - 1, inputs.now, Some(headline.clone()));
+                let covered = group.effects.iter().copied().cloned().chain(std::mem::take(&mut watch.site_errors));
+                let alert = to_alert(inputs, key, group.describe(inputs, &found), explain);
+                let id = firing.entry(key.clone()).or_insert_with(|| alert.id.clone());
+                self.put(id, AlertRecord { alert, covered: covered.take(MAX_COVERED).collect() });
             }
-            (budget, watch.described) = (budget - 1, inputs.now);
-            let mut record = describe(inputs, key, symptom, std::mem::take(&mut watch.effects));
-            symptom.workload.as_ref().and_then(explain).inspect(|why| add_explanation(&mut record.alert, why));
-            let id = firing.entry(key.clone()).or_insert_with(|| record.alert.id.clone());
-            self.put(id, record);
+            // An effect that has been reported gets a whole delay to recover after its cause has ended.
+            for effect in group.effects.iter().filter(|_| firing.contains_key(key)) {
+                self.watch(effect, inputs.now).reported = inputs.now;
+            }
         }
         self.expire(inputs);
+    }
+
+    /// Notes that a group's problems exist now, and returns when the first began. A cause is often found after its effects.
+    fn observe(&mut self, group: &Group<'_>, found: &Detection, now: Timestamp) -> Timestamp {
+        for key in group.members() {
+            let watch = self.watch(key, now);
+            watch.first_seen = watch.first_seen.min(found.symptoms[key].since.unwrap_or(now));
+        }
+        let since = group.effects.iter().map(|effect| self.watch(effect, now).delay_start()).min();
+        let sites = group.effects.iter().copied().filter(|effect| effect.is_outage() && effect.object.kind == ObjectKind::Site);
+        let watch = self.watch(group.key, now);
+        watch.last_seen = now;
+        watch.site_errors.extend(sites.map(|site| AlertKey { condition: Condition::SiteErrors, ..site.clone() }));
+        since.unwrap_or(now).min(watch.delay_start())
     }
 
     fn watch(&mut self, key: &AlertKey, now: Timestamp) -> &mut Watch {
@@ -112,7 +133,9 @@ impl Tracker {
             first_seen: now,
             last_seen: now,
             described: now,
-            effects: BTreeMap::new(),
+            reported: Timestamp(0),
+            headline: None,
+            site_errors: BTreeSet::new(),
         })
     }
 
@@ -129,28 +152,36 @@ impl Tracker {
         self.records.insert(id.to_owned(), new);
     }
 
-    /// Removes the problems that another alert reports. An outage that starts after that alert was sent is news, and stays.
-    fn absorb_consequences(&mut self, inputs: &Inputs<'_>, found: &mut Detection, firing: &BTreeMap<AlertKey, String>) {
+    /// Removes the errors of sites whose outage another alert reports, or has reported so recently that they are still counted.
+    fn drop_reported_errors(&self, inputs: &Inputs<'_>, found: &mut Detection, firing: &BTreeMap<AlertKey, String>) {
         let recent = self.records.values().filter(|one| one.alert.resolved.is_none_or(|at| inputs.wall.since(at) < ERROR_WINDOW));
-        let reported = recent.flat_map(|one| one.covered.iter().cloned().chain([one.key()]));
-        let known: BTreeSet<AlertKey> = reported.chain(found.symptoms.keys().cloned()).collect();
+        let covered: BTreeSet<&AlertKey> = recent.clone().flat_map(|one| &one.covered).collect();
+        let known: BTreeSet<AlertKey> = recent.map(AlertRecord::key).chain(found.symptoms.keys().cloned()).collect();
         found.symptoms.retain(|key, symptom| {
-            if firing.contains_key(key) {
+            if key.condition != Condition::SiteErrors || firing.contains_key(key) {
                 return true;
             }
-            if key.condition == Condition::SiteErrors {
-                return !known.contains(&AlertKey { condition: Condition::SiteDown, ..key.clone() });
-            }
-            let Some(root) = &symptom.root else { return true };
-            let sent = firing.get(root).and_then(|id| self.records.get(id));
-            if key.condition.is_critical()
-                && sent.is_some_and(|one| one.covered.len() < MAX_COVERED && !one.covered.contains(key))
-            {
-                return true;
-            }
-            self.watch(root, inputs.now).effects.insert(key.clone(), symptom.summary.clone());
-            false
+            let down = AlertKey { condition: Condition::SiteDown, ..key.clone() };
+            let is_reported = known.contains(&down) || covered.contains(&down) || symptom.root.is_none() && covered.contains(key);
+            !is_reported
         });
+    }
+
+    /// Returns the problem whose alert reports `key`, which is usually its deepest cause. The search stops before a silenced server
+    /// if `key` is an outage, and before an alert that was sent without `key` if that is critical, because it is then news.
+    fn reporter<'a>(&self, found: &'a Detection, firing: &BTreeMap<AlertKey, String>, key: &'a AlertKey) -> &'a AlertKey {
+        let mut reporter = key;
+        for cause in found.causes(key) {
+            let is_muted = key.is_outage() && cause.object.kind == ObjectKind::Server && found.silenced.contains(cause);
+            let sent = firing.get(cause).and_then(|id| self.records.get(id));
+            let is_news = key.condition.is_critical()
+                && sent.is_some_and(|one| one.covered.len() < MAX_COVERED && !one.covered.contains(key));
+            if firing.contains_key(reporter) || is_muted || is_news {
+                break;
+            }
+            reporter = cause;
+        }
+        reporter
     }
 
     fn resolve(&mut self, inputs: &Inputs<'_>, found: &Detection, firing: &BTreeMap<AlertKey, String>) {
@@ -178,40 +209,43 @@ impl Tracker {
     }
 }
 
+/// Returns how long a problem must last before its alert fires.
+fn delay(inputs: &Inputs<'_>, key: &AlertKey) -> Span {
+    let usual = (inputs.settings)(key.project).fire_after;
+    match key.condition {
+        // The next run may succeed before the delay has passed.
+        Condition::RunFailed => Span(0),
+        // A test write has already waited for its period and its timeout.
+        Condition::DiskFailing | Condition::DatabaseUnwritable => Span(usual.0 / 2),
+        _ => usual,
+    }
+}
+
 fn has_room(firing: &BTreeMap<AlertKey, String>, key: &AlertKey) -> bool {
     let similar = firing.keys().filter(|other| (other.condition, other.project) == (key.condition, key.project));
     firing.len() < MAX_ALERTS && similar.count() < MAX_SIMILAR
 }
 
-fn describe(inputs: &Inputs<'_>, key: &AlertKey, symptom: &Symptom, effects: BTreeMap<AlertKey, String>) -> AlertRecord {
-    let project = inputs.state.projects.name_of(key.project).unwrap_or_default().to_owned();
-    let outage = effects.iter().find(|(key, _)| key.condition == Condition::SiteDown).map(|(_, text)| format!(", and {text}"));
-    let mut consequences: Vec<String> = effects.values().chain(&symptom.consequences).cloned().collect();
-    consequences.dedup();
-    let more = consequences.split_off(consequences.len().min(MAX_CONSEQUENCES)).len();
-    consequences.extend((more > 0).then(|| format!("and {more} more")));
-    let selection = if key.project.is_default() { " ".to_owned() } else { format!(" --project {project} ") };
-    let alert = Alert {
+fn to_alert(inputs: &Inputs<'_>, key: &AlertKey, incident: Incident, explain: Explain<'_>) -> Alert {
+    let mut alert = Alert {
         id: format!("{:016x}", crate::resource::fingerprint(format!("{key:?} {}", inputs.now.0).as_bytes())),
-        condition: key.condition,
-        project,
-        project_id: key.project,
-        object: key.object.clone(),
-        summary: symptom.summary.clone() + &outage.unwrap_or_default(),
-        cause: first_line(&symptom.cause),
-        consequences,
+        condition: incident.condition,
+        project: incident.project,
+        project_id: incident.project_id,
+        object: incident.object,
+        summary: incident.summary,
+        cause: incident.cause,
+        consequences: incident.consequences,
         last_lines: Vec::new(),
-        next_command: symptom.next_command.replacen(' ', &selection, 1),
+        next_command: incident.next_command,
         fired: inputs.wall,
         resolved: None,
         silenced_until: None,
     };
-    AlertRecord { alert, covered: effects.into_keys().take(MAX_COVERED).collect() }
-}
-
-/// Shortens a message. Its further lines may quote a container's output, which not every reader may see.
-fn first_line(text: &str) -> String {
-    text.lines().next().unwrap_or_default().chars().take(MAX_LINE).collect()
+    if let Some(why) = incident.workload.as_ref().and_then(explain) {
+        add_explanation(&mut alert, &why);
+    }
+    alert
 }
 
 fn add_explanation(alert: &mut Alert, why: &Explanation) {
@@ -225,11 +259,14 @@ fn add_explanation(alert: &mut Alert, why: &Explanation) {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::Observations, *};
+    use super::{
+        super::{Observations, Symptom},
+        *,
+    };
     use api::{
         ClusterState,
         alert::{AlertSettings, Condition::*},
-        object::{ObjectKind, ObjectRef},
+        object::ObjectRef,
     };
 
     #[derive(Default)]
@@ -237,17 +274,24 @@ mod tests {
         tracker: Tracker,
         now: Timestamp,
         unknown: BTreeSet<AlertKey>,
+        silenced: BTreeSet<AlertKey>,
     }
 
     fn key(condition: Condition) -> AlertKey {
-        AlertKey::new(condition, ObjectRef::new(ObjectKind::Site, "shop"))
+        let kind = match condition {
+            ServerLost => ObjectKind::Server,
+            CrashLoop => ObjectKind::Job,
+            _ => ObjectKind::Site,
+        };
+        AlertKey::new(condition, ObjectRef::new(kind, "shop"))
     }
 
     impl Run {
         /// Steps through some time with these problems, and returns the conditions that then fire.
         fn with(&mut self, seconds: u64, problems: &[Condition]) -> Vec<Condition> {
             let symptom = |one: &Condition| {
-                let root = (*one == SiteDown && problems.contains(&CrashLoop)).then(|| key(CrashLoop));
+                let is_root = |cause: &Condition| cause != one && *one != ServerLost && problems.contains(cause);
+                let root = [CrashLoop, ServerLost].into_iter().find(is_root).map(key);
                 (key(*one), Symptom { root, summary: one.as_str().to_owned(), ..Symptom::default() })
             };
             let (state, observed, firing) = (&ClusterState::default(), &Observations::default(), &BTreeSet::new());
@@ -255,7 +299,8 @@ mod tests {
                 self.now = self.now.after(Span::seconds(15));
                 let inputs =
                     Inputs { state, observed, settings: &|_| AlertSettings::default(), firing, now: self.now, wall: self.now };
-                let found = Detection { symptoms: problems.iter().map(symptom).collect(), unknown: self.unknown.clone() };
+                let (unknown, silenced) = (self.unknown.clone(), self.silenced.clone());
+                let found = Detection { symptoms: problems.iter().map(symptom).collect(), unknown, silenced };
                 self.tracker.step(&inputs, found, &|_| None);
             }
             self.tracker.firing().into_keys().map(|key| key.condition).collect()
@@ -287,7 +332,7 @@ mod tests {
     fn an_outage_is_part_of_its_cause_and_leaves_no_alert_of_errors() {
         let mut run = Run::default();
         assert_eq!(run.with(900, &[CrashLoop, SiteDown, SiteErrors]), [CrashLoop]);
-        assert_eq!(run.tracker.records.values().next().unwrap().alert.summary, "crash_loop, and site_down");
+        assert_eq!(run.tracker.records.values().next().unwrap().alert.summary, "site_down, because crash_loop");
         run.tracker.watches.clear();
         assert_eq!((run.with(360, &[SiteErrors]), run.tracker.records.len()), (vec![], 1));
         assert_eq!(run.with(360, &[SiteErrors]), [SiteErrors]);
@@ -298,5 +343,42 @@ mod tests {
         let mut run = Run::default();
         assert_eq!(run.with(90, &[CrashLoop]), [CrashLoop]);
         assert_eq!(run.with(90, &[CrashLoop, SiteDown]), [SiteDown, CrashLoop]);
+        assert!(run.tracker.records.values().any(|one| one.alert.summary == "site_down, because crash_loop"));
+    }
+
+    #[test]
+    fn a_chain_of_causes_is_one_alert_whose_title_follows_its_effects() {
+        let mut run = Run::default();
+        let title = |run: &Run| run.tracker.records.values().next().unwrap().alert.summary.clone();
+        assert_eq!(run.with(90, &[ServerLost, CrashLoop, SiteDown]), [ServerLost]);
+        assert_eq!(title(&run), "site_down, because server_lost");
+        assert_eq!(run.with(15, &[ServerLost]), [ServerLost]);
+        assert_eq!(title(&run), "server_lost");
+    }
+
+    #[test]
+    fn a_silenced_server_does_not_report_an_outage() {
+        let mut run = Run { silenced: BTreeSet::from([key(ServerLost)]), ..Run::default() };
+        assert_eq!(run.with(75, &[ServerLost, SiteDown]), [ServerLost, SiteDown]);
+
+        let mut run = Run::default();
+        assert_eq!(run.with(75, &[ServerLost, SiteDown]), [ServerLost]);
+        run.silenced.insert(key(ServerLost));
+        assert_eq!(run.with(75, &[ServerLost, SiteDown]), [ServerLost, SiteDown]);
+    }
+
+    #[test]
+    fn the_delay_starts_with_the_first_effect_even_if_the_cause_comes_and_goes() {
+        let mut run = Run::default();
+        assert_eq!([run.with(30, &[SiteDown]), run.with(15, &[CrashLoop, SiteDown]), run.with(15, &[SiteDown])].concat(), []);
+        assert_eq!(run.with(15, &[CrashLoop, SiteDown]), [CrashLoop]);
+        assert_eq!(run.with(45, &[SiteDown]), [CrashLoop], "a site needs a moment to recover");
+    }
+
+    #[test]
+    fn the_errors_of_a_repaired_cause_fire_nothing() {
+        let mut run = Run::default();
+        assert_eq!(run.with(90, &[CrashLoop, SiteErrors]), [CrashLoop]);
+        assert_eq!((run.with(300, &[SiteErrors]), run.tracker.records.len()), (vec![], 1));
     }
 }

@@ -1,7 +1,7 @@
-//! Detects crash loops, failed scheduled runs, lost servers and quotas that are nearly used.
+//! Detects crash loops, failed scheduled runs, lost servers, databases on them, and quotas that are nearly used.
 
 use super::{AlertKey, Detection, Inputs, Symptom};
-use crate::{diagnosis, quota};
+use crate::{diagnosis, quota, resource::db};
 use api::{
     Bytes, Cpu, Name, Span,
     alert::Condition,
@@ -9,6 +9,7 @@ use api::{
     object::{ObjectKind, ObjectRef},
     project::{Project, ProjectId},
     report::InstanceReport,
+    resource::Kind,
     spec::{ContainerSpec, JobSpec},
     view::{InstanceState, JobState, ProblemKind},
 };
@@ -42,7 +43,9 @@ fn job(inputs: &Inputs<'_>, spec: &JobSpec, found: &mut Detection) {
             if let Some(server) = lost_server_of(inputs, name, name.project()) {
                 let (wanted, _) = diagnosis::slot_counts(inputs.state, spec);
                 let effect = format!("job {name} has {} of {wanted} instances", diagnosis.healthy);
-                found.symptoms.entry(server).or_default().consequences.push(effect);
+                let lost = found.symptoms.entry(server).or_default();
+                lost.consequences.push(effect);
+                lost.affected.push(ObjectRef::new(ObjectKind::Job, name));
             }
             found.unknown.insert(key(Condition::CrashLoop));
         }
@@ -62,11 +65,41 @@ fn container(inputs: &Inputs<'_>, spec: &ContainerSpec, found: &mut Detection) {
     let ran_once = matches!(finding.reported, InstanceState::Exited | InstanceState::Failed)
         && finding.report.is_none_or(|report| report.restarts == 0 && (has_terminal || is_brief(report)))
         && !inputs.state.owners.contains_key(name);
+    let is_primary = inputs.state.records.get(Kind::Db, name).is_some();
     if problem == ProblemKind::Failing {
-        found.symptoms.extend((!ran_once).then(|| (key, explained(format!("container {name} keeps failing"), name))));
+        let noun = if is_primary { "database" } else { "container" };
+        found.symptoms.extend((!ran_once).then(|| (key, explained(format!("{noun} {name} keeps failing"), name))));
     } else if let Some(server) = lost_server_of(inputs, name, name.project()) {
-        found.symptoms.entry(server).or_default().consequences.push(format!("container {name} is unreachable"));
+        if is_primary {
+            let down = AlertKey::new(Condition::DatabaseDown, ObjectRef::new(Kind::Db, name));
+            found.symptoms.insert(down, lost_database(inputs, name, server));
+        } else {
+            let lost = found.symptoms.entry(server).or_default();
+            lost.consequences.push(format!("container {name} is unreachable"));
+            lost.affected.push(key.object.clone());
+        }
         found.unknown.insert(key);
+    }
+}
+
+/// Describes a database whose primary is on the server of the alert `lost`. Nothing replaces a primary, so a person has to act.
+fn lost_database(inputs: &Inputs<'_>, name: &Name, lost: AlertKey) -> Symptom {
+    let (server, replica) = (&lost.object.name, db::promotable_replica(inputs.state, name));
+    let (advice, next_command) = match replica {
+        Some(replica) => (
+            format!("start {server} again, or make sure that it is off and promote the replica on {replica}"),
+            format!("roost db promote {name}"),
+        ),
+        None => (format!("no replica is ready, so start {server} again or restore a backup"), format!("roost why {name}")),
+    };
+    let cause = format!("the primary of {name} is on {server}, and is not replaced automatically: {advice}");
+    let as_cause = Some(format!("database {name} is on {server}, which does not respond"));
+    Symptom {
+        as_cause,
+        promote: replica.map(|_| name.clone()),
+        affected: vec![ObjectRef::new(ObjectKind::Container, name)],
+        root: Some(lost),
+        ..Symptom::new(format!("database {name} is down"), cause, next_command)
     }
 }
 

@@ -396,7 +396,7 @@ fn explain_container(view: &ClusterView<'_>, spec: &ContainerSpec, one: Option<&
 pub(crate) const fn describe_liveness(liveness: Liveness) -> &'static str {
     match liveness {
         Liveness::Alive => "is up",
-        Liveness::Lost => "is lost: it does not respond, and its instances are replaced elsewhere",
+        Liveness::Lost => "is lost: it does not respond; jobs move elsewhere, but its containers, databases and volumes do not",
         Liveness::AgentAway => "has a silent agent on a machine that answers: it keeps what it has and gets nothing new",
         Liveness::Unknown => "has not reported since the control plane started: nothing is decided about it yet",
     }

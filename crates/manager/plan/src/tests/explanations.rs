@@ -180,7 +180,7 @@ fn answers_to_why() {
     fix: start s2 again: c1 comes back with it, and with its files
 
     ? s2
-    s2 is lost: it does not respond, and its instances are replaced elsewhere
+    s2 is lost: it does not respond; jobs move elsewhere, but its containers, databases and volumes do not
       1 instance placed
       0B of 12G reserved
       0 of 4 cores reserved

@@ -7,6 +7,7 @@ mod expansion;
 mod explanations;
 mod fleets;
 mod image_copies;
+mod incidents;
 mod incremental;
 mod isolation;
 mod job_summaries;

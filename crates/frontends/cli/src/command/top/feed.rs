@@ -6,6 +6,7 @@ use super::{
     state::{Input, Source},
 };
 use crate::{
+    client::incidents,
     command::{server, stats::percent},
     container_list::workload_query,
     output::or_dash,
@@ -14,6 +15,7 @@ use api::{
     Bytes, Result,
     cluster::{event::Event, server::Liveness},
     collections::CollectMap as _,
+    incident::Incident,
     path, project,
     stream::LogLine,
     view::{
@@ -95,12 +97,14 @@ impl Feed {
         let project = client.project().or(me.project.as_deref()).unwrap_or(project::DEFAULT);
         let in_project = me.projects.get(project).copied();
         let role = in_project.map_or_else(|| me.role.to_string(), |role| role.word().to_owned());
+        let headline = headline(&incidents::with_effects(client).await);
         Ok(Snapshot {
             title: format!("Roost   cluster {}   project {project}   role {role}", me.cluster),
             rights: Rights::of(&me.role, in_project),
             warning: client
                 .take_stale_age()
-                .map(|age| format!("the cluster has no quorum, and this data is {} s old", age.as_secs())),
+                .map(|age| format!("the cluster has no quorum, and this data is {} s old", age.as_secs()))
+                .or(headline),
             paging,
             rows: [servers.iter().map(server_row).collect(), containers, self.events.iter().rev().map(event_row).collect()],
         })
@@ -141,6 +145,12 @@ impl Feed {
         };
         views.iter().map(row).collect()
     }
+}
+
+/// Returns the title of the first incident, and the number of the others.
+fn headline(all: &[Incident]) -> Option<String> {
+    let (first, others) = all.split_first()?;
+    Some(if others.is_empty() { first.summary.clone() } else { format!("1 of {} incidents: {}", all.len(), first.summary) })
 }
 
 async fn ranked_rows(client: &Client, ranked: &[RankedInstance]) -> Result<Vec<Row>> {
@@ -223,7 +233,7 @@ pub async fn page(client: &Client, source: Option<Source>, delay: Duration) -> I
 
 async fn explanation(client: &Client, name: &str) -> Result<Vec<String>> {
     let why: Explanation = client.get(&format!("{}/{}", path::WHY, path::segment(name))).await?;
-    Ok([why.lines(), vec![String::new()]].concat())
+    Ok([incidents::lines_about(client, name).await, why.lines(), vec![String::new()]].concat())
 }
 
 async fn log(client: &Client, name: &str) -> Result<Vec<String>> {

@@ -1,11 +1,14 @@
-//! The routes of alerts, their thresholds and their silences.
+//! The routes of alerts, their thresholds and their silences, and of incidents.
 
 use crate::http::{
     Acting, ApiState, JsonResult,
     openapi::operation::{Operation, delete, get, patch, post},
     scoped::InScope,
 };
-use api::alert::{Alert, AlertSettings, AlertSettingsChange, PATH, SETTINGS, SILENCES, Silence, SilenceRequest};
+use api::{
+    alert::{Alert, AlertSettings, AlertSettingsChange, PATH, SETTINGS, SILENCES, Silence, SilenceRequest},
+    incident::{self, IncidentReport},
+};
 use axum::{
     Router,
     extract::{Path, State},
@@ -19,6 +22,7 @@ const SILENCE: &str = "/v1/alerts/silences/{id}";
 /// The OpenAPI operations of these routes.
 pub const OPERATIONS: &[Operation] = &[
     get(PATH, "list_alerts", "List the alerts that fire or have resolved recently").json_response::<Vec<Alert>>(),
+    get(incident::PATH, "list_incidents", "List what is wrong now, grouped by its cause").json_response::<IncidentReport>(),
     get(SETTINGS, "show_alert_settings", "Show the thresholds of alerts").json_response::<AlertSettings>(),
     patch(SETTINGS, "set_alert_settings", "Change thresholds of alerts")
         .request_body::<AlertSettingsChange>()
@@ -31,6 +35,7 @@ pub const OPERATIONS: &[Operation] = &[
 pub fn routes() -> Router<ApiState> {
     Router::new()
         .route(PATH, routing::get(list))
+        .route(incident::PATH, routing::get(incidents))
         .route(SETTINGS, routing::get(settings).patch(set))
         .route(SILENCES, routing::get(silences).post(silence))
         .route(SILENCE, routing::delete(end_silence))
@@ -38,6 +43,10 @@ pub fn routes() -> Router<ApiState> {
 
 async fn list(State(alerts): State<Alerts>, InScope(scope): InScope) -> JsonResult<Vec<Alert>> {
     Ok(Json(alerts.list(scope).await?))
+}
+
+async fn incidents(State(alerts): State<Alerts>, InScope(scope): InScope) -> Json<IncidentReport> {
+    Json(alerts.incidents(scope).await)
 }
 
 async fn settings(State(alerts): State<Alerts>, InScope(scope): InScope) -> JsonResult<AlertSettings> {

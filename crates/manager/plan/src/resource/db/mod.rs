@@ -128,6 +128,12 @@ pub fn has_replica(state: &ClusterState, name: &Name) -> bool {
     state.records.get(Kind::Db, name).is_some_and(|record| matches!(&record.spec, Spec::Db(db) if db.replica.is_some()))
 }
 
+/// Returns the server of a database's replica, if a promotion would be admitted now.
+pub fn promotable_replica<'a>(state: &'a ClusterState, name: &Name) -> Option<&'a Name> {
+    let Spec::Db(db) = &state.records.get(Kind::Db, name)?.spec else { return None };
+    db.replica.as_ref().filter(|server| check_promotion(state, name, db, server).is_ok())
+}
+
 /// Returns the address of a database's replica, which the primary's firewall allows.
 pub fn replica_address(state: &ClusterState, name: &Name) -> Option<Ipv4Addr> {
     placement(state, &replica_name(name).ok()?).map(|at| at.address)

@@ -15,10 +15,11 @@ use api::{
     alert::{Alert, AlertSettings},
     cluster::store_key,
     collections::Order as _,
+    incident::IncidentReport,
     project::{ProjectId, ProjectScope},
 };
 use cluster::{Cluster, Write, clock, codec::encode};
-use plan::alerts::{AlertRecord, Inputs, Observations, Tracker};
+use plan::alerts::{AlertKey, AlertRecord, Inputs, Observations, Tracker};
 use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 use tokio::sync::{Mutex, MutexGuard};
 
@@ -42,6 +43,8 @@ struct Stored {
     rules: BTreeMap<ProjectId, ProjectRules>,
     /// The alert of a manager without a quorum, which cannot be stored.
     unstored: Option<Alert>,
+    /// The incidents of all projects at the latest evaluation.
+    report: IncidentReport,
 }
 
 impl Stored {
@@ -99,6 +102,14 @@ impl Alerts {
         Ok(all)
     }
 
+    /// Returns the incidents of a scope, as the latest evaluation has found them.
+    pub async fn incidents(&self, scope: ProjectScope) -> IncidentReport {
+        let stored = self.stored.lock().await;
+        let own = stored.report.incidents.iter().filter(|one| scope == ProjectScope::All || one.project_id == scope.project());
+        let answering = stored.report.answering_sites.iter().filter(|site| scope.contains(&site.name));
+        IncidentReport { incidents: own.cloned().collect(), answering_sites: answering.cloned().collect() }
+    }
+
     /// Lists an alert on this manager alone, and returns the end of the silence that covers it.
     pub async fn show_unstored(&self, alert: Alert) -> Option<Timestamp> {
         let mut stored = self.load().await.ok()?;
@@ -125,13 +136,18 @@ impl Alerts {
         state.disk_problem(self.cluster.server()).is_some() && state.managers().len() == 1
     }
 
-    fn step(&self, Stored { tracker, rules, .. }: &mut Stored, observed: &Observations, explainer: &Explainer) {
+    fn step(&self, Stored { tracker, rules, report, .. }: &mut Stored, observed: &Observations, explainer: &Explainer) {
         let (state, firing) = (&self.cluster.state(), &tracker.firing().into_keys().collect());
         let settings = &|project| settings_of(rules, project);
         let inputs = Inputs { state, observed, settings, firing, now: clock::now(), wall: wall_time() };
         let explain =
             |name: &Name| explainer.why(&Actor::system("alerts"), &Target { server: None, name: name.clone(), slot: None }).ok();
-        tracker.step(&inputs, plan::alerts::detect(&inputs), &explain);
+        let mut found = plan::alerts::detect(&inputs);
+        let is_silenced =
+            |key: &&AlertKey| rules.get(&key.project).is_some_and(|own| own.silence_of(key.condition, &key.object).is_some());
+        found.silenced = found.symptoms.keys().filter(is_silenced).cloned().collect();
+        *report = plan::alerts::report(&inputs, &found);
+        tracker.step(&inputs, found, &explain);
     }
 
     /// Stores the changed alerts, and removes the rules of deleted projects.

@@ -31,9 +31,14 @@ impl ProjectRules {
     }
 
     pub fn silenced_until(&self, alert: &Alert) -> Option<Timestamp> {
+        self.silence_of(alert.condition, &alert.object)
+    }
+
+    /// Returns the end of the longest silence that covers a problem.
+    pub(super) fn silence_of(&self, condition: Condition, object: &ObjectRef) -> Option<Timestamp> {
         let covers = |silence: &&Silence| {
-            silence.condition.is_none_or(|condition| condition == alert.condition)
-                && silence.name.as_ref().is_none_or(|name| name == local_name(&alert.object.name))
+            silence.condition.is_none_or(|own| own == condition)
+                && silence.name.as_ref().is_none_or(|name| name == local_name(&object.name))
         };
         self.active().filter(covers).map(|silence| silence.until).max()
     }

@@ -181,7 +181,8 @@ fn a_crash_loop_behind_a_site_is_one_alert_that_says_why() {
         run_for(lab, 420);
         inbox.expect("firing", &["crash_loop web"]);
         let shown = ok(lab, "alert show web").stdout;
-        for part in ["job web keeps failing, and site shop.test is down", "exit code 1", "    no database", "next: roost why web"]
+        for part in
+            ["site shop.test is down, because job web keeps failing", "exit code 1", "    no database", "next: roost why web"]
         {
             assert!(shown.contains(part), "{shown}");
         }

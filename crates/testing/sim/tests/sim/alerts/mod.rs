@@ -1,6 +1,7 @@
 //! Tests which alerts a webhook receives, with the default thresholds.
 
 mod conditions;
+mod incidents;
 mod paths;
 mod problems;
 mod quiet;
