@@ -94,6 +94,9 @@ pub struct StackRevision {
     /// The image that Autopilot has built for the revision, and its commit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub build: Option<StackBuild>,
+    /// The first line of that commit's message.
+    #[serde(default, skip_serializing_if = "Option::is_none", serialize_with = "content::user_text")]
+    pub commit_subject: Option<String>,
     /// Why the revision failed.
     #[serde(default, skip_serializing_if = "Option::is_none", serialize_with = "content::message_with_logs")]
     pub error: Option<String>,
@@ -111,6 +114,9 @@ pub struct StackBuild {
 }
 
 impl StackBuild {
+    /// The longest subject of a commit that a revision records, in characters.
+    pub const SUBJECT_MAX: usize = 120;
+
     /// Returns the repository of the images that Autopilot builds for a stack, without the project's prefix. Its own prefix keeps
     /// a build from replacing an image that the Dockerfile starts from.
     pub fn repository(stack: &Name) -> String {
@@ -126,6 +132,20 @@ impl StackBuild {
     pub fn abbreviate(commit: &str) -> &str {
         commit.get(..12).unwrap_or(commit)
     }
+}
+
+/// The log of a recent build of an application.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct BuildLog {
+    /// The name of the image.
+    pub image: String,
+    /// When the build started.
+    pub started: Timestamp,
+    /// The number of first lines that were not kept.
+    pub omitted_lines: usize,
+    /// The steps and their output. A step has its instruction only for a caller that may read secrets.
+    #[serde(serialize_with = "content::log_lines")]
+    pub lines: Vec<String>,
 }
 
 /// The state of a stack's revision.

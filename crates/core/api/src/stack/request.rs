@@ -102,6 +102,9 @@ pub struct StackOrigin {
     /// The image that was built for the stack, which the revision records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub build: Option<super::StackBuild>,
+    /// The first line of the message of the build's commit, which the revision records too.
+    #[serde(default, skip_serializing_if = "Option::is_none", serialize_with = "content::user_text")]
+    pub commit_subject: Option<String>,
 }
 
 impl StackOrigin {

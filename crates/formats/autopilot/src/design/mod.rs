@@ -104,7 +104,7 @@ fn origin(facts: &Facts) -> StackOrigin {
         _ => None,
     };
     let take_over_label = (facts.origin == COMPOSE_ORIGIN).then(|| compose::translate::PROJECT_LABEL.to_owned());
-    StackOrigin { source: facts.origin.clone(), replace: false, take_over_label, build }
+    StackOrigin { source: facts.origin.clone(), replace: false, take_over_label, build, commit_subject: None }
 }
 
 fn from_image(facts: &Facts, image: &Image, files: Option<&Files>) -> Result<Draft> {

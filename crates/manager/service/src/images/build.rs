@@ -28,6 +28,7 @@ use cluster::Transaction;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, io::Cursor};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
+use wire::client::Lines;
 
 /// The input of a `build` operation. The request and the context are not stored, so a new leader can only follow the agent.
 #[derive(Clone, Serialize, Deserialize)]
@@ -151,7 +152,7 @@ impl Build {
         let archive = Cursor::new(encode_request_member(&cluster::codec::encode(&request)?)?).chain(files);
         let target = format!("{}:build?operation={}", path::IMAGES, task.ctx.id());
         let lines = agent.post_upload(&target, archive).await.map_err(|error| with_server_name(server, error))?;
-        creation::forward(lines, server, &task.progress()).await
+        self.follow(images, task, lines).await
     }
 
     /// Follows a build that an earlier attempt has sent.
@@ -163,7 +164,14 @@ impl Build {
             Error::unreachable(format!("the build was interrupted, and cannot be resumed: {error}")).hint("repeat the command")
         };
         let lines = images.agents.of(&state, server)?.get_lines(&creation::task_path(task.ctx.id())).await.map_err(lost)?;
-        creation::forward(lines, server, &task.progress()).await
+        self.follow(images, task, lines).await
+    }
+
+    /// Forwards the agent's progress to the client, and keeps it as the build's log.
+    async fn follow(&self, images: &Images, task: &Task<'_, Self>, lines: Lines<ImageProgress>) -> Result<ImageRecord> {
+        images.build_logs.start(&self.name, api::Timestamp(base::env::now_millis()));
+        let record = |line: &ImageProgress| images.build_logs.add(&self.name, line);
+        creation::forward_and_record(lines, &self.server, &task.progress(), &record).await
     }
 }
 

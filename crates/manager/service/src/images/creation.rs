@@ -169,9 +169,21 @@ pub(super) fn task_path(operation: &str) -> String {
 }
 
 /// Forwards an agent's progress, and returns the image that it has created.
-pub(super) async fn forward(mut lines: Lines<ImageProgress>, server: &Name, progress: &Progress) -> Result<ImageRecord> {
+pub(super) async fn forward(lines: Lines<ImageProgress>, server: &Name, progress: &Progress) -> Result<ImageRecord> {
+    forward_and_record(lines, server, progress, &|_| ()).await
+}
+
+/// Like [`forward`], and also passes each line to `record`.
+pub(super) async fn forward_and_record(
+    mut lines: Lines<ImageProgress>,
+    server: &Name,
+    progress: &Progress,
+    record: &(dyn Fn(&ImageProgress) + Sync),
+) -> Result<ImageRecord> {
     while let Some(line) = lines.next().await {
-        match line.map_err(|error| with_server_name(server, error))? {
+        let line = line.map_err(|error| with_server_name(server, error))?;
+        record(&line);
+        match line {
             ImageProgress::Done { image } => return Ok(*image),
             ImageProgress::Failed { error } => return Err(error),
             line @ (ImageProgress::Step { .. } | ImageProgress::Output { .. }) => drop(progress.send(line).await),

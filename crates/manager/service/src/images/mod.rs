@@ -2,6 +2,7 @@
 
 pub(crate) mod apps;
 mod build;
+mod build_logs;
 pub mod commit;
 mod content;
 mod copy;
@@ -55,6 +56,7 @@ pub struct Images {
     prune_lock: Arc<RwLock<()>>,
     pub(crate) uploads: Arc<uploads::RecentUploads>,
     clients: Arc<creation::Clients>,
+    pub(crate) build_logs: Arc<build_logs::BuildLogs>,
 }
 
 impl AsRef<Self> for Images {
@@ -74,6 +76,7 @@ impl Images {
             prune_lock: Arc::default(),
             uploads: Arc::default(),
             clients: Arc::default(),
+            build_logs: Arc::default(),
         }
     }
 

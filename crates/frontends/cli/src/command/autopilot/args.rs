@@ -46,6 +46,9 @@ pub struct AutopilotArgs {
     /// Forget the flags and variables of earlier runs, except for the database and the repository of the backups
     #[arg(long)]
     pub reset: bool,
+    /// Run the release command and replace all instances, even if nothing has changed
+    #[arg(long, conflicts_with_all = ["export", "save_dockerfile"])]
+    pub redeploy: bool,
     /// Print the stack's file instead of applying it. Images are still built or pulled
     #[arg(long, conflicts_with = "dry_run")]
     pub export: bool,

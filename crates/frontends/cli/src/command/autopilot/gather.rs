@@ -92,7 +92,8 @@ pub async fn gather(client: &Client, args: &AutopilotArgs, may_fetch: bool) -> R
     let (deployed, mut request) = (deployed(client, &name).await?, request_of(args)?);
     if source.is_some() {
         let take_over_label = project.is_some().then(|| ::compose::translate::PROJECT_LABEL.to_owned());
-        let origin = StackOrigin { source: origin, replace: args.name.is_some(), take_over_label, build: None };
+        let origin =
+            StackOrigin { source: origin, replace: args.name.is_some(), take_over_label, build: None, commit_subject: None };
         try_origin(client, &name, origin, &deployed).await?;
     }
     if let Some(loaded) = &mut project {

@@ -58,6 +58,8 @@ async fn deploy(client: &Client, args: &AutopilotArgs) -> Result<u8> {
         return export(name, &design).map(|()| 0);
     }
     let mut request = StackRequest { objects: design.objects.clone(), origin: Some(origin), ..StackRequest::default() };
+    let replaced = design.objects.iter().filter(|object| args.redeploy && object.kind == ObjectKind::Job);
+    request.recreate = replaced.map(|job| Name::parse("job", &job.name)).collect::<Result<_>>()?;
     request.external = project.as_ref().map(|project| project.translation.external_objects()).unwrap_or_default();
     let pending = match &project {
         Some(project) => Some(Pending::find(client, &project.translation).await?),
@@ -68,6 +70,7 @@ async fn deploy(client: &Client, args: &AutopilotArgs) -> Result<u8> {
     let mut plan = stack_client::preview(client, name, tried).await?;
     // A plan cannot know what a build or a pull would bring.
     plan.unchanged &= building.is_empty() && (args.dry_run || !may_be_stale);
+    plan.warnings.extend(args.redeploy.then(|| format!("all instances of {name} are replaced")));
     plan.warnings.extend(building.iter().map(|image| format!("the image {image} has to be built")));
     plan.warnings
         .extend(may_be_stale.then(|| "the plan uses the cluster's copy of the image, whose tag may have moved".to_owned()));

@@ -1,4 +1,4 @@
-//! The routes that work out an application's stack, receive its pushes, and store its settings for git.
+//! The routes that work out an application's stack, receive its pushes, store its settings for git, and list its builds.
 
 use crate::http::{
     Acting, ApiState, JsonResult,
@@ -6,7 +6,7 @@ use crate::http::{
     query::StrictDryRun,
     scoped::Named,
 };
-use api::{Error, Name, view::ChangeSummary};
+use api::{Error, Name, stack::BuildLog, view::ChangeSummary};
 use autopilot::{Design, DesignRequest};
 use axum::{
     Router,
@@ -21,6 +21,7 @@ use service::deployments::autopilot::{ADVERTISEMENT_HEADER, Autopilot, GitReques
 use tokio_util::io::StreamReader;
 use wire::server::{ApiError, Body, Json, Opaque};
 
+const BUILDS: &str = "/v1/stacks/{name}/builds";
 const DESIGN: &str = "/v1/stacks/{name}/design";
 const GIT: &str = "/v1/stacks/{name}/git";
 const PUSH: &str = "/v1/stacks/{name}/push";
@@ -33,6 +34,7 @@ pub const OPERATIONS: &[Operation] = &[
         .query::<StrictDryRun>()
         .request_body::<DesignRequest>()
         .json_response::<Design>(),
+    get(BUILDS, "list_build_logs", "List the logs of an application's recent builds").json_response::<Vec<BuildLog>>(),
     put(GIT, "set_git_settings", "Choose the branches and the repository from which an application is deployed")
         .query::<StrictDryRun>()
         .request_body::<GitRequest>()
@@ -48,6 +50,7 @@ pub const OPERATIONS: &[Operation] = &[
 pub fn routes() -> Router<ApiState> {
     Router::new()
         .route(DESIGN, routing::post(design))
+        .route(BUILDS, routing::get(build_logs))
         .route(GIT, routing::put(configure))
         .route(PUSH, routing::get(advertise).post(receive))
 }
@@ -67,6 +70,10 @@ async fn design(
     Body(request): Body<DesignRequest>,
 ) -> JsonResult<Design> {
     Ok(Json(subject.design(&actor, &name, request).await?))
+}
+
+async fn build_logs(Acting { subject, actor }: Acting<Autopilot>, Named(name): Named<Name>) -> JsonResult<Vec<BuildLog>> {
+    Ok(Json(subject.build_logs(&actor, &name).await?))
 }
 
 async fn configure(

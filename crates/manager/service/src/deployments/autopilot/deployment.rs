@@ -128,7 +128,8 @@ impl Autopilot {
         let is_shown = |line: &&str| is_first || matches!(line.split(' ').next(), Some("data" | "upgrade" | "backup" | "worker"));
         design.explanation.lines().filter(is_shown).for_each(show);
         let build = design.origin.build.map(|build| StackBuild { commit: Some(commit.id.to_owned()), ..build });
-        let origin = Some(StackOrigin { build, ..design.origin });
+        let commit_subject = commit.repository.subject(commit.id).await;
+        let origin = Some(StackOrigin { build, commit_subject, ..design.origin });
         let request = StackRequest { objects: design.objects, origin, if_revision: Some(revision), ..StackRequest::default() };
         let plan = Box::pin(self.stacks.apply(actor, name, request, false)).await?;
         for change in plan.changes.iter().filter(|change| change.action != Action::Keep) {

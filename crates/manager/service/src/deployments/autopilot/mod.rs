@@ -23,12 +23,12 @@ pub use webhook::{Delivery, Proof};
 pub(crate) use work::GitWork;
 
 use crate::{deployments::stacks::Stacks, images::Images, storage::backups::Backups};
-use admit::Actor;
+use admit::{Actor, Verb};
 use api::{
     Error, Name, Result,
     operation::{OperationResult, OperationView},
     resource::{Kind, Spec},
-    stack::{StackBuild, git::GitSource},
+    stack::{BuildLog, StackBuild, git::GitSource},
 };
 use base::supervise::Scope;
 use cluster::Cluster;
@@ -55,6 +55,13 @@ pub struct Autopilot {
 }
 
 impl Autopilot {
+    /// Returns the logs of an application's builds that this manager has run since it became the leader, latest first.
+    pub async fn build_logs(&self, actor: &Actor, name: &Name) -> Result<Vec<BuildLog>> {
+        actor.may(Verb::Logs)?;
+        self.stacks.show(actor, name).await?;
+        Ok(self.images.build_logs.list(name.project(), &StackBuild::repository(name), actor.may(Verb::Secrets).is_ok()))
+    }
+
     fn git_source(&self, name: &Name) -> GitSource {
         self.cluster.cached().stacks.get(name).and_then(|stack| stack.git.clone()).unwrap_or_default()
     }

@@ -151,6 +151,15 @@ impl Repository {
         output(self.git(&[]).args(arguments)).await
     }
 
+    /// Returns the first line of a commit's message, shortened and without control characters. It reads the object itself, because
+    /// a shallow repository lacks the commit's parents.
+    pub async fn subject(&self, commit: &str) -> Option<String> {
+        let object = self.run(&["cat-file", "commit", commit]).await.ok()?;
+        let object = String::from_utf8_lossy(&object);
+        let line = object.split_once("\n\n")?.1.lines().find(|line| !line.trim().is_empty())?;
+        Some(line.trim().chars().filter(|c| !c.is_control()).take(api::stack::StackBuild::SUBJECT_MAX).collect())
+    }
+
     /// Returns the files of a commit that describe its source. Refuses a commit that is too large, or whose content is incomplete.
     pub async fn describe(&self, commit: &str) -> Result<Files> {
         let listing = self.run(&["ls-tree", "-r", "-z", "--long", &format!("{commit}^{{commit}}")]).await?;

@@ -13,6 +13,13 @@ const KEPT_REVISIONS: usize = JobSpec::HISTORY_MAX + 1;
 
 /// Checks the build that a request names. Every role reads it in the stack's history.
 pub(super) fn check(name: &Name, request: &StackRequest) -> Result<()> {
+    let subject = request.origin.as_ref().and_then(|origin| origin.commit_subject.as_deref()).unwrap_or_default();
+    if subject.chars().count() > StackBuild::SUBJECT_MAX || subject.contains(char::is_control) {
+        return Err(Error::usage(format!(
+            "the subject of a commit is one line of at most {} characters",
+            StackBuild::SUBJECT_MAX
+        )));
+    }
     let Some(build) = request.origin.as_ref().and_then(|origin| origin.build.as_ref()) else { return Ok(()) };
     let is_own = api::image::normalise(&build.image)?.starts_with(&format!("{}:", StackBuild::repository(name)));
     if !is_own || build.commit.as_deref().is_some_and(|commit| !StackBuild::is_commit(commit)) {
@@ -30,6 +37,16 @@ pub(super) fn of_revision(stack: Option<&Stack>, request: &StackRequest, restore
         Some(number) => stack?.find_revision(number)?.build.clone(),
         None => request.origin.as_ref()?.build.clone(),
     }
+}
+
+/// Returns the subject of the commit that a new revision is built from. A change of settings keeps the running commit.
+pub(super) fn commit_subject(stack: Option<&Stack>, request: &StackRequest, build: Option<&StackBuild>) -> Option<String> {
+    let commit = build?.commit.as_ref()?;
+    let given = request.origin.as_ref().and_then(|origin| origin.commit_subject.clone());
+    given.or_else(|| {
+        let same = stack?.history.iter().filter(|one| one.build.as_ref().is_some_and(|own| own.commit.as_ref() == Some(commit)));
+        same.rev().find_map(|one| one.commit_subject.clone())
+    })
 }
 
 impl Stacks {

@@ -89,6 +89,7 @@ pub(super) fn new_revision(txn: &Transaction, state: RevisionState, summary: Str
         summary,
         restores: None,
         build: None,
+        commit_subject: None,
         error: None,
     }
 }
@@ -179,6 +180,7 @@ mod tests {
                 summary,
                 restores: None,
                 build: None,
+                commit_subject: None,
                 error: None,
             }
         };

@@ -233,13 +233,11 @@ impl Stacks {
                     return self.stage_source(txn, name, previous, &request);
                 }
                 let revision = history::new_revision(txn, RevisionState::Applying, summary.clone());
-                let build = super::builds::of_revision(txn.cached().stacks.get(name).map(AsRef::as_ref), &request, data.restores);
-                let number = self.stage_revision(
-                    txn,
-                    name,
-                    StackRevision { restores: data.restores, build, ..revision },
-                    &staged.content,
-                )?;
+                let stack = txn.cached().stacks.get(name).cloned();
+                let build = super::builds::of_revision(stack.as_deref(), &request, data.restores);
+                let commit_subject = super::builds::commit_subject(stack.as_deref(), &request, build.as_ref());
+                let revision = StackRevision { restores: data.restores, build, commit_subject, ..revision };
+                let number = self.stage_revision(txn, name, revision, &staged.content)?;
                 self.stage_content(txn, name, Content::BeforeChange, &staged.before)?;
                 self.stage_source(txn, name, number, &request)?;
                 let reason = if previous.is_some() { EventReason::Changed } else { EventReason::Created };
