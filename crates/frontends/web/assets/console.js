@@ -208,7 +208,8 @@ const currentLink = document.querySelector("#sidebar [aria-current=page]");
 if (currentLink) byId("sidebar").scrollTop = currentLink.getBoundingClientRect().bottom + 3 * currentLink.clientHeight - innerHeight;
 
 // A choice within a section, such as the period of its charts, keeps the page at that section.
-if (new URLSearchParams(location.search).has("period")) document.querySelector(".choices")?.closest("section")?.scrollIntoView();
+if (new URLSearchParams(location.search).has("period")) document.querySelector(".choices [href*='period=']")?.closest("section")?.scrollIntoView();
+else if (new URLSearchParams(location.search).has("build")) document.querySelector(".choices")?.closest("section")?.scrollIntoView();
 
 const stackFile = document.getElementById("field-file");
 if (stackFile instanceof HTMLTextAreaElement) keepSentFile(byId("action"), stackFile);

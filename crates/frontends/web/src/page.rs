@@ -14,10 +14,19 @@ pub struct Frame {
     pub projects: Vec<Link>,
     /// The groups of the navigation, each with its heading.
     pub navigation: Vec<(String, Vec<Link>)>,
+    /// Further groups, which are folded unless they have the current page.
+    pub folded: Vec<(String, Vec<Link>)>,
     /// The URL of the search page.
     pub search: String,
     /// The URL of the page's stream of updates.
     pub live: Option<String>,
+}
+
+impl Frame {
+    /// Whether the current page is in one of the folded groups.
+    pub(crate) fn is_unfolded(&self) -> bool {
+        self.folded.iter().flat_map(|(_, links)| links).any(|link| link.is_current)
+    }
 }
 
 #[derive(Clone, Debug, Default)]

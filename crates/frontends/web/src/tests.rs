@@ -22,6 +22,7 @@ fn frame() -> Frame {
             ("Workloads".into(), links(&["Jobs", "Containers", "Stacks", "Sites"])),
             ("Cluster".into(), links(&["Servers", "Databases", "Users", "Objects"])),
         ],
+        folded: Vec::new(),
         search: "/search?project=shop".into(),
         live: Some("/live/job?name=web&nonce=N0nce".into()),
     }

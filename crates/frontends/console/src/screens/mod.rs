@@ -5,6 +5,7 @@ mod alerts;
 mod charts;
 mod data;
 mod deployments;
+mod incidents;
 mod parts;
 mod status;
 pub mod streams;
@@ -21,40 +22,43 @@ use web::Link;
 /// A link's text, its path, and the API path that the user must be allowed to read.
 type Entry = (&'static str, &'static str, &'static str);
 
-const NAVIGATION: &[(&str, &[Entry])] = &[
-    (
-        "Cluster",
-        &[
-            ("Overview", "/", "/v1/jobs"),
-            ("Alerts", "/alerts", "/v1/alerts"),
-            ("Servers", "/servers", "/v1/servers"),
-            ("Events", "/events", "/v1/events"),
-            ("Operations", "/operations", "/v1/operations"),
-        ],
-    ),
+/// A heading with its links.
+type Group = (&'static str, &'static [Entry]);
+
+/// The links that the menu always shows.
+pub const NAVIGATION: &[Group] = &[(
+    "",
+    &[
+        ("Overview", "/", "/v1/jobs"),
+        ("Applications", "/applications", "/v1/stacks"),
+        ("Alerts", "/alerts", "/v1/alerts"),
+        ("Sites", "/sites", "/v1/webservers"),
+        ("Databases", "/databases", "/v1/dbs"),
+        ("Backups", "/backups", "/v1/backups:status"),
+        ("Stacks", "/stacks", "/v1/stacks"),
+        ("Jobs", "/jobs", "/v1/jobs"),
+        ("Containers", "/containers", "/v1/containers"),
+        ("Servers", "/servers", "/v1/servers"),
+    ],
+)];
+
+/// The links that the menu shows on request, or if one of them is the current page.
+pub const FOLDED: &[Group] = &[
+    ("Activity", &[("Events", "/events", "/v1/events"), ("Operations", "/operations", "/v1/operations")]),
     (
         "Workloads",
         &[
-            ("Applications", "/applications", "/v1/stacks"),
-            ("Stacks", "/stacks", "/v1/stacks"),
-            ("Jobs", "/jobs", "/v1/jobs"),
-            ("Containers", "/containers", "/v1/containers"),
             ("App store", "/apps", "/v1/apps"),
             ("Images", "/images", "/v1/images"),
             ("Schedules", "/schedules", "/v1/jobs"),
             ("Autoscaling", "/autoscaling", "/v1/autoscalers"),
         ],
     ),
-    (
-        "Traffic",
-        &[("Sites", "/sites", "/v1/webservers"), ("Balancers", "/balancers", "/v1/lbs"), ("Network", "/network", "/v1/networks")],
-    ),
+    ("Traffic", &[("Balancers", "/balancers", "/v1/lbs"), ("Network", "/network", "/v1/networks")]),
     (
         "Data",
         &[
-            ("Databases", "/databases", "/v1/dbs"),
             ("Volumes", "/volumes", "/v1/volumes"),
-            ("Backups", "/backups", "/v1/backups:status"),
             ("Trash", "/trash", "/v1/trash"),
             ("Secrets", "/secrets", "/v1/secrets"),
             ("Configs", "/configs", "/v1/configs"),
@@ -89,10 +93,15 @@ pub fn actions() -> impl Iterator<Item = &'static Action> {
         .copied()
 }
 
+/// Returns the action with this id.
+fn action(id: &str) -> Option<&'static Action> {
+    actions().find(|action| action.id == id)
+}
+
 /// Returns the groups of links that the user may follow. The current one is the page itself, or the list above it.
-pub fn navigation(cx: &Context, parent: Option<&Link>) -> Vec<(String, Vec<Link>)> {
+pub fn navigation(cx: &Context, parent: Option<&Link>, menu: &[Group]) -> Vec<(String, Vec<Link>)> {
     let mut groups = Vec::new();
-    for (heading, entries) in NAVIGATION {
+    for (heading, entries) in menu {
         let mut links = Vec::new();
         for (text, path, _) in entries.iter().filter(|entry| cx.may(entry.2)) {
             let is_current = *path == cx.path || parent.is_some_and(|parent| parent.href == cx.href(path, &[]));
@@ -121,7 +130,7 @@ mod tests {
 
     #[test]
     fn every_link_has_a_screen_and_every_action_its_own_id_and_a_route() {
-        for (_, path, _) in NAVIGATION.iter().flat_map(|group| group.1) {
+        for (_, path, _) in NAVIGATION.iter().chain(FOLDED).flat_map(|group| group.1) {
             assert!(screen(path).is_some(), "{path}");
         }
         for action in actions() {

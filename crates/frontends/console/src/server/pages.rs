@@ -45,7 +45,8 @@ pub fn frame(cx: &Context, nonce: &str, page: &Page) -> Frame {
         cluster: cx.whoami.cluster.to_string(),
         caller: cx.whoami.user.as_ref().map_or_else(|| role.to_string(), |user| format!("{user} ({role})")),
         projects: listed.map(|(_, name)| link(name)).chain(others).collect(),
-        navigation: screens::navigation(cx, page.parents.first()),
+        navigation: screens::navigation(cx, page.parents.first(), screens::NAVIGATION),
+        folded: screens::navigation(cx, page.parents.first(), screens::FOLDED),
         search: cx.href("/search", &[]),
         live: (!page.is_static).then(|| format!("/live{}", cx.with(&[("nonce", nonce)]))),
     }

@@ -1,31 +1,39 @@
 //! The list of applications, and the page of one. An application is a stack that Autopilot has worked out.
 
 use super::{
-    autopilot_actions::{CREATE, SETTINGS, VARIABLES},
+    autopilot_actions::{CREATE, REDEPLOY, SETTINGS, VARIABLES},
+    builds,
     parts::{detail_page, empty, fact, joined, link, relabel, table_or},
     sites, stacks,
 };
 use crate::{
     context::{Context, search_field, segment},
     screens::{
-        charts,
+        action, charts, incidents,
         parts::{buttons, link_button, note},
         status, streams, variables,
         workload_parts::{self, active_template, healthy},
     },
 };
 use api::{
-    Result,
+    Result, Span,
     cluster::event::{Event, EventReason},
+    collections::Order as _,
+    incident::IncidentReport,
     object::ObjectKind,
     operation::OperationView,
+    project::local_name,
     stack::{StackBuild, StackView},
     view::JobView,
 };
-use web::{Block, Notice, Page, Table, Text, Tone};
+use web::{Block, Button, Link, Notice, Page, Table, Text, Tone};
 
 /// The most jobs that are listed as processes, because each needs a request. Further ones are among the other objects.
 const PROCESSES_MAX: usize = 20;
+/// The most applications on the overview.
+const OVERVIEW_ROWS: usize = 10;
+/// How long an open overview reuses the list of stacks.
+const OVERVIEW_REUSE: Span = Span::seconds(5);
 
 pub const fn is_application(view: &StackView) -> bool {
     view.application.is_some() || view.stack.git.is_some() && view.stack.revision == 0
@@ -46,48 +54,80 @@ fn source(view: &StackView) -> Text {
     }
 }
 
-pub async fn list(cx: &Context) -> Result<Page> {
-    let all: Vec<StackView> = cx.get(api::stack::PATH).await?;
+/// Lists applications, and first those that fail their visitors or have another problem.
+fn table(cx: &Context, mut views: Vec<&StackView>, report: &IncidentReport) -> Table {
+    let is_served = |view: &StackView| incidents::visitors(report, view).is_none_or(|(tone, _)| tone != Tone::Bad);
+    views.order_by_key(|view| (is_served(view), stacks::status(view).0 != Tone::Bad, view.stack.name.clone()));
     let row = |view: &StackView| {
         let (tone, state) = stacks::status(view);
         vec![
-            link(cx, "/stack", view.stack.name.as_str()),
-            Text::Status(tone, state),
-            joined(names(view, ObjectKind::Site).into_iter().map(str::to_owned).collect()),
+            workload_parts::link(cx, "/stack", view.stack.name.as_str()),
+            incidents::visitors_text(report, view),
+            joined(names(view, ObjectKind::Site).into_iter().map(|host| local_name(host).to_owned()).collect()),
+            // Instances can pass their own checks during an outage.
+            if tone == Tone::Good && !is_served(view) { Text::plain("running") } else { Text::Status(tone, state) },
             source(view),
             Text::optional(view.stack.history.last().map(|last| workload_parts::ago(cx, last.applied))),
         ]
     };
-    let table = Table::new(
-        &["Name", "State", "Address", "Source", "Deployed"],
-        all.iter().filter(|one| is_application(one)).map(row).collect(),
-    );
+    Table::new(&["Name", "Visitors", "Address", "State", "Source", "Deployed"], views.into_iter().map(row).collect())
+}
+
+/// Returns the overview's table of the applications and of the other stacks that have sites, if there are any.
+pub async fn overview(cx: &Context, report: &IncidentReport) -> Option<Block> {
+    let all: Vec<StackView> = cx.get_part(api::stack::PATH, OVERVIEW_REUSE).await.and_then(|reply| reply.json()).ok()?;
+    let views = Vec::from_iter(all.iter().filter(|view| is_application(view) || !names(view, ObjectKind::Site).is_empty()));
+    let (total, mut shown) = (views.len(), table(cx, views, report));
+    if total > OVERVIEW_ROWS {
+        shown.rows.truncate(OVERVIEW_ROWS);
+        shown.summary = format!("{OVERVIEW_ROWS} of {total}, those with problems first");
+        shown.pages.push(Link::new("All applications", cx.href("/applications", &[])));
+    }
+    (total > 0).then_some(Block::Table(shown))
+}
+
+pub async fn list(cx: &Context) -> Result<Page> {
+    let all: Vec<StackView> = cx.get(api::stack::PATH).await?;
+    let report = incidents::read(cx).await;
+    let rows = table(cx, all.iter().filter(|one| is_application(one)).collect(), &report);
     let mut page = Page { buttons: buttons(cx, &[&CREATE], &[]), filters: vec![search_field(cx)], ..Page::new("Applications") };
     let purpose = "Roost builds an application from its git repository, and deploys each new commit.";
-    page.add("", table_or(cx, table, empty("No applications yet", purpose, CREATE.button(cx, &[]))));
+    page.add("", table_or(cx, rows, empty("No applications yet", purpose, CREATE.button(cx, &[]))));
     Ok(page)
 }
 
 pub async fn show(cx: &Context, view: &StackView) -> Result<Page> {
     let (name, hosts) = (view.stack.name.as_str(), names(view, ObjectKind::Site));
     let mut page = Page { status: Some(stacks::status(view)), ..detail_page(cx, "Applications", "/applications") };
-    let (jobs, git) = (processes(cx, view).await, git_progress(cx, view).await?);
+    let (jobs, git, report) = (processes(cx, view).await, git_progress(cx, view).await?, incidents::read(cx).await);
     let has_failed = git.as_ref().is_some_and(|notice| notice.tone == Tone::Bad) || !view.stack.history.is_empty();
     page.buttons = match &view.application {
-        Some(own) if own.is_configurable => buttons(cx, &[&VARIABLES, &SETTINGS], &[("name", name)]),
+        Some(own) if own.is_configurable => buttons(cx, &[&VARIABLES, &SETTINGS, &REDEPLOY], &[("name", name)]),
         Some(_) => Vec::from_iter(stacks::edit_button(cx)),
         None => Vec::from_iter(relabel(CREATE.button(cx, &[("name", name)]), "Try again").filter(|_| has_failed)),
     };
+    page.buttons.extend(jobs.first().and_then(|main| restart_button(cx, main)));
     stacks::add_buttons(cx, &mut page, view);
-    let mut top = Vec::from_iter(git.map(Block::Notice));
+    let mut top = stacks::add_incidents(cx, &mut page, view, &report);
+    top.extend(git.map(Block::Notice));
     top.extend(stacks::notices(cx, view).await?);
-    if let Some(job) = jobs.iter().find(|job| job.diagnosed().problem.is_some() && view.operation.is_none()) {
+    // A job that fails only because of another object needs no explanation of its own.
+    let is_effect = |job: &JobView| {
+        report
+            .incidents
+            .iter()
+            .flat_map(|one| &one.affected)
+            .any(|one| one.kind == ObjectKind::Job && one.name == job.spec.name.as_str())
+    };
+    if let Some(job) = jobs.iter().find(|job| job.diagnosed().problem.is_some() && view.operation.is_none() && !is_effect(job)) {
         top.extend(workload_parts::why(cx, status::job(job.diagnosed()).0, job.spec.name.as_str()).await);
     }
-    top.push(facts(view, sites::urls(cx, &hosts).await?));
+    top.push(facts(view, sites::urls(cx, &hosts).await?, &report));
     page.add("", top);
+    page.add("Processes", Vec::from_iter((view.application.is_some() && !jobs.is_empty()).then(|| process_table(cx, &jobs))));
+    page.add("Revisions", Vec::from_iter(view.stack.history.first().map(|_| stacks::revisions(cx, &view.stack))));
+    page.add("Build logs", builds::section(cx, view).await);
     if let Some((own, main)) = view.application.as_ref().zip(jobs.first()) {
-        page.add("Processes", vec![process_table(cx, &jobs)]);
         let edit = VARIABLES.button(cx, &[("name", name)]).filter(|_| own.is_configurable);
         page.add("Variables", variables::table(cx, active_template(main), own.is_configurable.then_some(&own.variables), edit));
         let charted =
@@ -98,7 +138,6 @@ pub async fn show(cx: &Context, view: &StackView) -> Result<Page> {
             page.add("Latest logs", vec![streams::recent_logs(cx, &names).await]);
         }
     }
-    page.add("Revisions", Vec::from_iter(view.stack.history.first().map(|_| stacks::revisions(cx, &view.stack))));
     let is_process = |name: &str| jobs.iter().any(|job| job.spec.name.as_str() == name);
     let others =
         Vec::from_iter(view.objects.iter().filter(|one| one.object.kind != ObjectKind::Job || !is_process(&one.object.name)));
@@ -106,14 +145,16 @@ pub async fn show(cx: &Context, view: &StackView) -> Result<Page> {
     Ok(page)
 }
 
-fn facts(view: &StackView, urls: Vec<Text>) -> Block {
+fn facts(view: &StackView, urls: Vec<Text>, report: &IncidentReport) -> Block {
     let current = view.stack.find_revision(view.stack.revision);
-    let commit = current.and_then(|revision| revision.build.as_ref()?.commit.as_deref());
+    let commit = current.and_then(|revision| revision.build.as_ref()?.commit.as_deref()).map(StackBuild::abbreviate);
+    let subject = current.and_then(|revision| revision.commit_subject.as_deref()).unwrap_or_default();
     Block::Facts(vec![
         fact("Address", if urls.is_empty() { Text::Muted("none".to_owned()) } else { Text::Several(urls) }),
+        fact("Visitors", incidents::visitors_text(report, view)),
         fact("Source", source(view)),
         fact("Revision", Text::optional(current.map(|revision| revision.number))),
-        fact("Commit", Text::optional(commit.map(StackBuild::abbreviate))),
+        fact("Commit", Text::optional(commit.map(|commit| format!("{commit} {subject}").trim_end().to_owned()))),
     ])
 }
 
@@ -126,6 +167,12 @@ async fn processes(cx: &Context, view: &StackView) -> Vec<JobView> {
         jobs.extend(cx.get::<JobView>(&format!("/v1/jobs/{}?brief=true", segment(name))).await);
     }
     jobs
+}
+
+/// Returns the button that replaces the instances of a process, unless it is a task.
+fn restart_button(cx: &Context, job: &JobView) -> Option<Button> {
+    let is_service = !job.spec.is_task() && job.spec.schedule.is_none();
+    action("job-restart").filter(|_| is_service)?.button(cx, &[("name", job.spec.name.as_str())])
 }
 
 fn process_table(cx: &Context, jobs: &[JobView]) -> Block {
@@ -142,7 +189,9 @@ fn process_table(cx: &Context, jobs: &[JobView]) -> Block {
                 || Text::Muted("the image's".to_owned()),
                 |words| Text::Code(workload_parts::shorten(&words.join(" "))),
             ),
-            Text::Buttons(terminal.into_iter().chain(workload_parts::logs_button(cx, name)).collect()),
+            Text::Buttons(
+                terminal.into_iter().chain(workload_parts::logs_button(cx, name)).chain(restart_button(cx, job)).collect(),
+            ),
         ]
     };
     Block::Table(Table::new(&["Name", "State", "Healthy", "Command", "Actions"], jobs.iter().map(row).collect()))

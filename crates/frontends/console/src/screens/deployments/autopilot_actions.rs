@@ -1,7 +1,8 @@
-//! The actions that create an application from a git repository, and change its variables and settings.
+//! The actions that create an application from a git repository, change its variables and settings, and deploy it again.
 
 use super::{
-    parts::{add_words, given, named, prompt},
+    autopilot_settings,
+    parts::{add_words, given, named, prompt, ready},
     site_actions::{acme, port},
     stack_actions::show_plan,
 };
@@ -10,13 +11,13 @@ use crate::{
     context::{Context, segment},
     difference,
     screens::{
-        parts::{add_flags, line, option, optional},
+        parts::{line, option},
         variables::{self, Edit},
         workload_parts::active_template,
     },
 };
 use api::{
-    Bytes, Error, Name, Result,
+    Error, Name, Result,
     stack::{
         ApplicationView, StackView,
         git::{GitRemote, GitSettings},
@@ -53,6 +54,18 @@ pub static SETTINGS: Action = Action {
     is_dangerous: false,
     prompt: |cx| Box::pin(ask_settings(cx)),
     plan: |cx| Box::pin(change_settings(cx)),
+};
+
+pub static REDEPLOY: Action = Action {
+    id: "application-redeploy",
+    label: "Redeploy",
+    route: "PUT /v1/stacks/x",
+    is_dangerous: false,
+    prompt: |cx| {
+        let explanation = "Deploys the running version again: its release command runs, and all instances are replaced.";
+        ready(Ok(prompt(cx, "Redeploy", explanation, "/stack")))
+    },
+    plan: |cx| Box::pin(redeploy(cx)),
 };
 
 fn email_field() -> Field {
@@ -156,6 +169,18 @@ async fn redesign(cx: &Context, change: Change, request: Value) -> Result<Change
     })
 }
 
+async fn redeploy(cx: &Context) -> Result<Change> {
+    let mut change = redesign(cx, autopilot(cx)?, json!({})).await?;
+    add_words(&mut change.command, &["--redeploy"]);
+    change.notes.push(format!("All instances of {} are replaced.", cx.value("name")));
+    let objects = change.body["objects"].as_array().into_iter().flatten();
+    let jobs: Vec<Value> = objects.filter(|object| object["kind"] == "job").map(|job| job["name"].clone()).collect();
+    if let Some(body) = change.body.as_object_mut() {
+        body.insert("recreate".to_owned(), Value::Array(jobs));
+    }
+    Ok(change)
+}
+
 async fn ask_variables(cx: &Context) -> Result<Prompt> {
     let (own, job) = application(cx).await?;
     let explanation = format!("{} Values that look like credentials are stored as secrets.", variables::EXPLANATION);
@@ -172,30 +197,17 @@ async fn change_variables(cx: &Context) -> Result<Change> {
 }
 
 async fn ask_settings(cx: &Context) -> Result<Prompt> {
-    let job = application(cx).await?.1;
-    let memory = active_template(&job).containers.first().and_then(|main| main.limits.memory);
-    let flags = job.metadata.map(|metadata| metadata.annotations).unwrap_or_default();
-    let field = |key: &str, label, input| {
-        Field::new(key, label, input).value(flags.get(&format!("autopilot/{key}")).map_or("", String::as_str))
-    };
-    let fields = vec![
-        field("url", "Host names", Input::Line).help(&format!("{URL_HELP} The word none removes the site.")),
-        email_field(),
-        field("port", "Port", Input::Number),
-        field("min", "Fewest instances", Input::Number),
-        field("max", "Most instances", Input::Number),
-        line("memory", "Memory limit")
-            .help(&memory.map_or("Such as 512M.".to_owned(), |now| format!("It is {now} now, and 0 removes it."))),
-    ];
+    let annotations = application(cx).await?.1.metadata.map(|metadata| metadata.annotations).unwrap_or_default();
+    let mut fields = autopilot_settings::fields(&annotations);
+    // The address belongs below the host names.
+    fields.insert(1, email_field());
     Ok(Prompt { fields, ..prompt(cx, "Settings of", "An empty field keeps its setting.", "/stack") })
 }
 
 async fn change_settings(cx: &Context) -> Result<Change> {
-    let (mut change, urls) = (autopilot(cx)?, Vec::from_iter(cx.value("url").split([' ', ',']).filter(|url| !url.is_empty())));
-    urls.iter().for_each(|url| add_words(&mut change.command, &["--url", url]));
+    let mut change = autopilot(cx)?;
+    let choices = autopilot_settings::choices(cx, &mut change)?;
     let acme = given(cx, "email").map(|_| acme(cx, &mut change.command)).transpose()?;
-    add_flags(cx, &mut change, &["port", "min", "max", "memory"], None);
-    let [min, max] = ["min", "max"].map(|key| optional::<std::num::NonZeroU32>(cx, key, "2"));
-    let choices = json!({"url": urls, "port": port(cx, "port")?, "min": min?, "max": max?, "memory": optional::<Bytes>(cx, "memory", "512M")?});
-    redesign(cx, change, json!({"choices": choices, "certificate": {"acme": acme}})).await
+    let keys = autopilot_settings::backup_keys(cx, &mut change)?;
+    redesign(cx, change, json!({"choices": choices, "certificate": {"acme": acme}, "keys": keys})).await
 }

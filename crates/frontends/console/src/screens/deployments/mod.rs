@@ -3,7 +3,9 @@
 mod app_store;
 mod autopilot;
 mod autopilot_actions;
+mod autopilot_settings;
 mod balancers;
+mod builds;
 mod images;
 mod network;
 mod new_services;
@@ -17,6 +19,7 @@ mod stack_editor;
 mod stacks;
 mod traffic;
 
+pub use autopilot::overview as applications;
 pub use autopilot_actions::CREATE as CREATE_APPLICATION;
 pub use new_services::ADD_DATABASE;
 pub use stack_editor::deploy_button;
@@ -44,6 +47,7 @@ pub static ACTIONS: &[&Action] = &[
     &CREATE_APPLICATION,
     &autopilot_actions::VARIABLES,
     &autopilot_actions::SETTINGS,
+    &autopilot_actions::REDEPLOY,
     &stack_editor::APPLY,
     &stack_actions::UNDO,
     &stack_actions::CONFIRM,

@@ -7,15 +7,19 @@ use super::{
     stack_editor::APPLY,
 };
 use crate::context::{Context, search_field, segment};
-use crate::screens::charts;
+use crate::screens::{charts, incidents};
 use api::{
     Result,
+    incident::IncidentReport,
     object::ObjectKind,
     operation::OperationView,
     resource::Kind,
     stack::{ObjectChange, RevisionState, Stack, StackBuild, StackMember, StackRevision, StackView},
 };
 use web::{Block, Button, Notice, Page, Table, Text, Tone};
+
+/// The most incidents on the page of a stack.
+const INCIDENTS_MAX: usize = 3;
 
 pub async fn list(cx: &Context) -> Result<Page> {
     let all: Vec<StackView> = cx.get("/v1/stacks").await?;
@@ -62,7 +66,9 @@ pub async fn show(cx: &Context, view: &StackView) -> Result<Page> {
     let mut page =
         Page { status: Some(status(view)), buttons: Vec::from_iter(edit_button(cx)), ..detail_page(cx, "Stacks", "/stacks") };
     add_buttons(cx, &mut page, view);
-    page.add("", notices(cx, view).await?);
+    let mut top = add_incidents(cx, &mut page, view, &incidents::read(cx).await);
+    top.extend(notices(cx, view).await?);
+    page.add("", top);
     let objects = member_table(cx, &Vec::from_iter(&view.objects));
     page.add("Objects", table_or(cx, objects, empty("No objects", "Deploying a file creates them.", None)));
     page.add("Revisions", vec![revisions(cx, &view.stack)]);
@@ -85,6 +91,23 @@ pub fn add_buttons(cx: &Context, page: &mut Page, view: &StackView) {
     if view.operation.is_some() || status(view).0 == Tone::Bad {
         page.emphasise(&[CONFIRM.label, UNDO.label]);
     }
+}
+
+/// Returns the notices of a stack's incidents. An outage becomes the page's status. The first button is the rollback if the cause
+/// is in a job or a site, and otherwise leads to the cause.
+pub fn add_incidents(cx: &Context, page: &mut Page, view: &StackView, report: &IncidentReport) -> Vec<Block> {
+    let own = incidents::of_stack(report, view);
+    if let Some((tone, text)) =
+        incidents::visitors(report, view).filter(|(tone, _)| *tone == Tone::Bad && view.operation.is_none())
+    {
+        page.status = Some((tone, text.to_owned()));
+    }
+    match own.first().filter(|_| view.operation.is_none()) {
+        Some(first) if matches!(first.object.kind, ObjectKind::Job | ObjectKind::Site) => page.emphasise(&[UNDO.label]),
+        Some(first) => drop(page.buttons.splice(..0, incidents::buttons(cx, first).into_iter().take(1))),
+        None => {}
+    }
+    own.iter().take(INCIDENTS_MAX).map(|incident| Block::Notice(incidents::notice(cx, incident))).collect()
 }
 
 /// Describes the latest change, and the difference between the revisions in the parameters `from` and `to`.
@@ -170,6 +193,7 @@ fn revision_row(cx: &Context, stack: &Stack, revision: &StackRevision) -> Vec<Te
     }];
     let commit = revision.build.as_ref().and_then(|build| build.commit.as_deref());
     change.extend(commit.map(|commit| Text::code(StackBuild::abbreviate(commit))));
+    change.extend(revision.commit_subject.clone().map(Text::Plain));
     change.extend(revision.restores.map(|earlier| Text::Muted(format!("restores revision {earlier}"))));
     change.extend(revision.error.clone().map(Text::Muted));
     let restore = relabel(UNDO.button(cx, &[("name", stack.name.as_str()), ("revision", number.as_str())]), "Restore");

@@ -7,8 +7,10 @@ use crate::{
 use api::{
     Result, Span,
     alert::{Alert, Condition},
+    incident::Incident,
+    object::ObjectKind,
     operation::{OperationState, OperationView},
-    resource::{RecordView, ResourceContainer, Spec},
+    resource::{Kind, RecordView, ResourceContainer, Spec},
     view::{InstanceState, overview::WorkloadProblem},
 };
 use futures_util::future::join3;
@@ -21,21 +23,31 @@ const MAX_DATABASES: usize = 200;
 const MAX_PER_KIND: usize = 3;
 const OPERATION_AGE: Span = Span::seconds(3_600);
 
-/// Returns the problems, and a neutral notice for whatever could not be read. The page explains those in `shown` already.
-pub async fn all(cx: &Context, shown: &[WorkloadProblem]) -> Vec<Notice> {
-    let (alerts, databases, operations) = join3(firing(cx, shown), databases(cx), operations(cx)).await;
+/// Returns the problems, and a neutral notice for whatever could not be read. The page explains those in `shown` and `told`
+/// already.
+pub async fn all(cx: &Context, shown: &[WorkloadProblem], told: &[Incident]) -> Vec<Notice> {
+    let (alerts, databases, operations) = join3(firing(cx, shown, told), databases(cx, told), operations(cx)).await;
     let results = [("alerts", alerts), ("databases", databases), ("operations", operations)].into_iter();
     results.flat_map(|(what, found)| most_serious(&found.unwrap_or_else(|error| vec![unchecked(what, &error.message)]))).collect()
 }
 
-async fn firing(cx: &Context, shown: &[WorkloadProblem]) -> Result<Vec<Notice>> {
+async fn firing(cx: &Context, shown: &[WorkloadProblem], told: &[Incident]) -> Result<Vec<Notice>> {
     let all: Vec<Alert> = cx.get_part(api::alert::PATH, REUSE).await?.json()?;
     let is_shown = |alert: &Alert| {
         matches!(alert.condition, Condition::CrashLoop | Condition::RunFailed)
             && alert.consequences.is_empty()
             && shown.iter().any(|problem| problem.name.as_str() == alert.object.name)
     };
-    Ok(all.iter().filter(|alert| alert.resolved.is_none() && !is_shown(alert)).map(|alert| alerts::notice(cx, alert)).collect())
+    let is_told = |alert: &Alert| {
+        // These problems follow from no other one, even if their object has a further problem that does.
+        let is_separate = matches!(alert.condition, Condition::CertificateExpiring | Condition::DiskFull | Condition::RunFailed);
+        told.iter().filter(|one| one.project_id == alert.project_id).any(|one| {
+            (one.condition, &one.object) == (alert.condition, &alert.object)
+                || !is_separate && one.objects().any(|object| *object == alert.object)
+        })
+    };
+    let others = all.iter().filter(|alert| alert.resolved.is_none() && !is_shown(alert) && !is_told(alert));
+    Ok(others.map(|alert| alerts::notice(cx, alert)).collect())
 }
 
 /// Returns the alerts of one kind that the page has room for.
@@ -75,13 +87,16 @@ fn database_problem(runs: &[ResourceContainer]) -> Option<(Tone, String, String)
     Some((tone, format!("has no working {part}"), detail))
 }
 
-async fn databases(cx: &Context) -> Result<Vec<Notice>> {
+async fn databases(cx: &Context, told: &[Incident]) -> Result<Vec<Notice>> {
     let views: Vec<RecordView> = cx.get_part(&format!("/v1/dbs?limit={}", MAX_DATABASES + 1), REUSE).await?.json()?;
     let mut notices = Vec::new();
     for view in &views {
         let should_run = matches!(&view.record.spec, Spec::Db(db) if !db.stopped && db.upgrades.active().is_none());
         let Some((tone, what, detail)) = database_problem(&view.runs).filter(|_| should_run) else { continue };
         let name = view.record.name.as_str();
+        if told.iter().any(|one| one.includes(Kind::Db.into(), name) || one.includes(ObjectKind::Container, name)) {
+            continue;
+        }
         let notice = linked(tone, &format!("Database {name} {what}"), Some(detail), cx.href("/database", &[("name", name)]));
         notices.push(cx.localised(name, notice));
     }
@@ -130,9 +145,9 @@ mod tests {
         let session = json!({"whoami": {"cluster": "test", "role": "user", "authority": ""}, "roles": {"shop": "viewer"}});
         let mut cx = Context::new(connection, api::json::from_value(&session).unwrap(), "/", Parameters::new());
         let titles = |alerts: Vec<Notice>| Vec::from_iter(alerts.into_iter().map(|alert| alert.title));
-        assert_eq!(titles(all(&cx, &[]).await), ["Not checked: alerts", "Not checked: databases"]);
+        assert_eq!(titles(all(&cx, &[], &[]).await), ["Not checked: alerts", "Not checked: databases"]);
         cx.refresh(api::json::from_value(session).unwrap());
-        assert_eq!(titles(all(&cx, &[]).await), ["Not checked: alerts"]);
+        assert_eq!(titles(all(&cx, &[], &[]).await), ["Not checked: alerts"]);
     }
 
     #[test]

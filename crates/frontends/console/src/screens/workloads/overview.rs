@@ -1,16 +1,19 @@
-//! The first page: the problems with their remedies, then the map of servers and instances.
+//! The first page: the applications, the problems with their remedies, and then the map of servers and instances.
 
 use super::{container_actions, job_actions, other_problems, servers};
 use crate::action::Action;
 use crate::context::Context;
 use crate::screens::{
     administration::project_table,
-    deployments::{CREATE_APPLICATION, deploy_button},
+    deployments::{CREATE_APPLICATION, applications, deploy_button},
+    incidents,
     parts::link_button,
     status, workload_parts,
 };
 use api::{
     Result,
+    incident::Incident,
+    object::ObjectKind,
     view::{
         ProblemKind,
         overview::{Overview, PAGE_ROWS, WorkloadProblem},
@@ -20,6 +23,8 @@ use web::{Block, Link, Notice, Page, Text, Tone};
 
 /// The most servers whose problems are explained. The map shows the others.
 const MAX_SERVER_PROBLEMS: usize = 4;
+/// The most incidents that are explained.
+const MAX_INCIDENTS: usize = 5;
 
 /// In the project `default`, an administrator or an auditor gets the overview of all projects.
 pub async fn show(cx: &Context) -> Result<Page> {
@@ -27,24 +32,31 @@ pub async fn show(cx: &Context) -> Result<Page> {
     let (cx, projects) = &if is_wide { cx.with_projects().await? } else { (cx.clone(), Vec::new()) };
     let mut overview: Overview = cx.get("/v1/overview").await?;
     let mut page = Page::new(if is_wide { "Overview of all projects" } else { "Overview" });
-    let mut alerts = Box::pin(other_problems::all(cx, &overview.problems)).await;
+    let report = incidents::read(cx).await;
+    let told = &report.incidents[..report.incidents.len().min(MAX_INCIDENTS)];
+    let mut alerts = Box::pin(other_problems::all(cx, &overview.problems, told)).await;
     if cx.sees_all_projects() && !is_wide {
         alerts.extend(elsewhere(cx).await?);
     }
     page.buttons
         .extend([CREATE_APPLICATION.button(cx, &[]), deploy_button(cx), job_actions::ADD.button(cx, &[])].into_iter().flatten());
-    let of_servers = overview.servers.iter().filter_map(|one| servers::problem(cx, &one.server)).take(MAX_SERVER_PROBLEMS);
-    let mut problems: Vec<_> = of_servers.chain(overview.problems.iter().map(|one| problem(cx, one))).collect();
+    let outage = told.iter().find(|incident| incident.is_outage);
+    page.buttons.splice(..0, outage.and_then(|incident| incidents::buttons(cx, incident).into_iter().next()));
+    let mut problems = grouped_problems(cx, &overview, told);
     if overview.problem_count > overview.problems.len() {
         problems.push(Block::Paragraph(format!(
             "{} jobs and containers have problems. These are the most serious.",
             overview.problem_count
         )));
     }
-    let is_serious = overview.problem_count > 0 || alerts.iter().any(|alert| alert.tone == Tone::Bad);
+    let is_serious = overview.problem_count > 0 || !told.is_empty() || alerts.iter().any(|alert| alert.tone == Tone::Bad);
     problems.extend(alerts.into_iter().map(Block::Notice));
     page.status =
         status(&overview, is_serious, problems.len(), is_wide || cx.roles.len() == 1 && cx.may(api::path::CLUSTER_STATUS));
+    if outage.is_some() {
+        page.status = Some((Tone::Bad, "Outage".to_owned()));
+    }
+    page.add("Applications", Vec::from_iter(Box::pin(applications(cx, &report)).await));
     page.add("Problems", problems);
     let list = |path| cx.href(if is_wide { "/projects" } else { path }, &[]);
     let mut summary = vec![Block::Figures(workload_parts::labelled(vec![
@@ -64,6 +76,30 @@ pub async fn show(cx: &Context) -> Result<Page> {
     page.add("Projects", Vec::from_iter(is_wide.then(|| Block::Table(project_table(cx, projects, Some(&overview))))));
     page.add("Servers", vec![server_map(cx, &mut overview)]);
     Ok(page)
+}
+
+/// Returns one notice for each incident, and then those of the servers and workloads that are part of none.
+fn grouped_problems(cx: &Context, overview: &Overview, told: &[Incident]) -> Vec<Block> {
+    let kind = |one: &WorkloadProblem| if one.is_job { ObjectKind::Job } else { ObjectKind::Container };
+    let is_cause = |incident: &Incident, one: &WorkloadProblem| incident.workload.as_ref() == Some(&one.name);
+    let tell = |incident: &Incident| {
+        let mut notice = incidents::notice(cx, incident);
+        // A workload's own explanation has its log lines, and the buttons for its kind of problem.
+        if let Some(cause) = overview.problems.iter().find(|one| is_cause(incident, one)) {
+            let own = problem(cx, cause);
+            notice.lines.extend(std::iter::once(own.title).chain(own.lines));
+            (notice.code, notice.buttons) = (own.code, own.buttons);
+        }
+        Block::Notice(incidents::localised(cx, incident, notice))
+    };
+    let is_told = |name: &str| told.iter().any(|incident| incident.includes(ObjectKind::Server, name));
+    let others = overview.servers.iter().filter(|one| !is_told(one.server.spec.name.as_str()));
+    let of_servers = others.filter_map(|one| servers::problem(cx, &one.server)).take(MAX_SERVER_PROBLEMS);
+    let is_alone = |one: &&WorkloadProblem| {
+        !told.iter().any(|incident| is_cause(incident, one) || incident.includes(kind(one), one.name.as_str()))
+    };
+    let of_workloads = overview.problems.iter().filter(is_alone).map(|one| cx.localised(one.name.as_str(), problem(cx, one)));
+    told.iter().map(tell).chain(of_servers).chain(of_workloads.map(Block::Notice)).collect()
 }
 
 /// Tells an administrator who has selected one project about the problems of the others.
@@ -99,7 +135,7 @@ fn status(overview: &Overview, is_serious: bool, problems: usize, sees_everythin
     }
 }
 
-fn problem(cx: &Context, problem: &WorkloadProblem) -> Block {
+fn problem(cx: &Context, problem: &WorkloadProblem) -> Notice {
     let name = problem.name.as_str();
     let actions: Vec<&Action> = match (problem.kind, problem.is_job) {
         (ProblemKind::Failing, true) if problem.can_roll_back => vec![&job_actions::ROLLBACK, &job_actions::UPGRADE],
@@ -113,9 +149,7 @@ fn problem(cx: &Context, problem: &WorkloadProblem) -> Block {
     let mut buttons = Vec::from_iter(workload_parts::logs_button(cx, name).filter(|_| problem.kind == ProblemKind::Failing));
     buttons.extend(workload_parts::buttons(cx, name, &actions));
     buttons.push(workload_parts::page_button(cx, "Details", if problem.is_job { "/job" } else { "/container" }, name));
-    Block::Notice(
-        cx.localised(name, Notice { buttons, ..workload_parts::explanation(status::problem_tone(problem.kind), &problem.why) }),
-    )
+    Notice { buttons, ..workload_parts::explanation(status::problem_tone(problem.kind), &problem.why) }
 }
 
 #[cfg(test)]

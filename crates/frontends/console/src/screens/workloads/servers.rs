@@ -91,7 +91,7 @@ pub fn problem(cx: &Context, server: &ServerView) -> Option<Block> {
         Liveness::Lost => (
             Tone::Bad,
             "is lost",
-            "It does not respond, so the instances of jobs are replaced elsewhere. Start it again, or add a server.",
+            "It does not respond. Jobs move elsewhere, but its containers and data do not. Start it again, or add a server.",
             &ADD,
         ),
         Liveness::AgentAway => {

@@ -61,10 +61,13 @@ async function databases(tab) {
   assert.match(await followAlert(tab, "the replica of database orders is behind", "/database?name=orders"), /Connection check/);
   await tab.sees("receives nothing", ".notice");
   await sandbox("kill", "s2");
-  await followAlert(tab, "Database orders has no working primary", "/database?name=orders");
-  await tab.sees("The state of orders is unknown.");
+  await followAlert(tab, "database orders is down, because server s2 is lost", "/do/database-promote?name=orders");
+  await tab.sees("Outage", "#status");
+  assert.equal(await tab.mainAction(), "Promote replica");
+  assert.equal((await tab.all(".notice", "innerText")).filter((text) => /orders|s2/.test(text)).length, 1);
+  await tab.screenshots("lost-database");
   await roost("db promote orders");
-  await until("the alert to end", async () => !(await tab.text()).includes("Database orders"));
+  await until("the alert to end", async () => !(await tab.text()).includes("database orders is down"));
 }
 
 await roost("alert settings --fire-after 0s --resolve-after 0s");

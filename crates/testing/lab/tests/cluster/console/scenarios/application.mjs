@@ -83,6 +83,7 @@ await scenario(async (tab) => {
   await tab.signInWith(await roost("token create --user dev"));
   await create(tab, url);
 
+  await tab.sees(/Revisions[^]*[0-9a-f]{12}\s*change[^]*Build logs[^]*the build succeeded[^]*Usage/);
   assert.equal(await tab.mainAction(), "Change variables");
   await tab.follow("Change variables");
   await tab.fill({ GREETING: "goodbye" }, "value");
@@ -115,6 +116,12 @@ await scenario(async (tab) => {
   await commit({ page: '#!/bin/sh\necho Content-Type: text/plain; echo; echo "$GREETING again $API_TOKEN"\n' });
   await tab.follow("Applications", "store");
   await reaches(4, "hello again sesame");
+
+  const instances = async () => (await json("--project shop job show store")).instances.map(({ id }) => id), before = await instances();
+  await tab.follow("Redeploy");
+  await tab.submit();
+  await until("new instances", async () => (await instances()).every((id) => !before.includes(id)));
+  await serves("hello again sesame");
 
   const viewer = await newTab();
   await viewer.signInWith(await roost("token create --user guest"));

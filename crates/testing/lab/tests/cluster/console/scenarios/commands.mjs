@@ -110,6 +110,11 @@ const IN_CHECKOUT = {
   "application-add": { name: "new", follow: "http://127.0.0.1:9/new.git", port: 80, env: "THEME=dark" },
 };
 
+/** This form replaces instances and changes no object, so its preview has no difference. */
+const WITHOUT_DIFFERENCE = {
+  "application-redeploy?name=blog": /All instances of blog are replaced/,
+};
+
 /** For an action that would otherwise change nothing, the commands to run before and after it. */
 const STATES = Object.fromEntries([
   ["container-unfreeze?name=wiki", ["freeze wiki", "unfreeze wiki"]],
@@ -251,6 +256,12 @@ await scenario(async (tab) => {
   });
   await checkEach(Object.keys(WITHOUT_DRY_RUN), (action) => compareRun(tab, action));
   await checkEach(Object.keys(CREATIONS), (action) => compareCreation(tab, action));
+  for (const [action, note] of Object.entries(WITHOUT_DIFFERENCE)) {
+    await tab.open(`/do/${action}`);
+    assert.match(await tab.preview(), note);
+    const { code, output } = await runWith(await tab.text("#command"), "--dry-run");
+    assert.equal(code, 2, output);
+  }
   for (const [action, fields] of Object.entries(IN_CHECKOUT)) {
     const before = await changes();
     await tab.open(`/do/${action}`);

@@ -53,5 +53,5 @@ await scenario(async (tab) => {
 
   await tab.open("/");
   await sandbox("kill", "s3");
-  await tab.sees(/server s3 is lost[^]*The alert fired/);
+  await tab.sees(/server s3 is lost[^]*(The alert fired|Cause: )/);
 });

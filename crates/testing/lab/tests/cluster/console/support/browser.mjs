@@ -105,6 +105,7 @@ class Tab {
   async follow(...texts) {
     for (const text of texts) {
       if ((await this.all("#more:not([open]) a", "textContent")).includes(text)) await this.page.click("#more summary");
+      if ((await this.all("#folded:not([open]) a", "textContent")).includes(text)) await this.page.click("#folded summary");
       await Promise.all([this.page.waitForNavigation(), this.page.locator(`::-p-xpath(//a[normalize-space()="${text}"])`).click()]);
     }
   }
