@@ -175,7 +175,7 @@ pub struct AlertSettings {
     pub fire_after: Span,
     /// How long a problem must be absent before its alert resolves.
     pub resolve_after: Span,
-    /// The percentage of a site's responses with a 5xx status at which `site_errors` fires.
+    /// The percentage of a site's requests with a 5xx status, or abandoned by their visitors, at which `site_errors` fires.
     pub error_percent: u8,
     /// The used percentage of a disk or volume at which `disk_full` fires.
     pub disk_percent: u8,

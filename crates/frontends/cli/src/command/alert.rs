@@ -88,7 +88,7 @@ pub struct SettingsArgs {
     /// How long a problem must be absent before its alert resolves
     #[arg(long, value_name = "DURATION")]
     resolve_after: Option<Span>,
-    /// Fire when this share of a site's responses has a 5xx status
+    /// Fire when this share of a site's requests gets a 5xx status or is abandoned
     #[arg(long, value_name = "PERCENT")]
     error_percent: Option<u8>,
     /// Fire when this share of a disk or volume is used

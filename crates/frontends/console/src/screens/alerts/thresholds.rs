@@ -26,7 +26,9 @@ fn fields(now: &AlertSettings) -> Vec<Field> {
     let all = [
         line("fire-after", "Fire after").current(now.fire_after).help("How long a problem must last."),
         line("resolve-after", "Resolve after").current(now.resolve_after).help("How long a problem must be absent."),
-        line("error-percent", "Errors (%)").current(now.error_percent).help("The share of a site's responses with a 5xx status."),
+        line("error-percent", "Errors (%)")
+            .current(now.error_percent)
+            .help("The share of a site's requests that get a 5xx status or are abandoned."),
         line("disk-percent", "Disk used (%)").current(now.disk_percent).help("The used share of a disk or a volume."),
         line("disk-full-within", "Disk full within").current(now.disk_full_within).help("The time left at the present rate."),
         line("certificate-validity", "Certificate validity")
