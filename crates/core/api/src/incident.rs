@@ -17,7 +17,7 @@ pub const PATH: &str = "/v1/alerts/incidents";
 pub struct IncidentReport {
     /// The incidents, most serious first.
     pub incidents: Vec<Incident>,
-    /// The sites that have answered a visitor without an error in the last five minutes.
+    /// The sites that pass their checks, or have answered a visitor in the last five minutes. None of them fails its checks.
     #[serde(default)]
     pub answering_sites: Vec<ObjectRef>,
 }

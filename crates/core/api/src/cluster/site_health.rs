@@ -55,6 +55,15 @@ impl SiteFault {
         format!("site {host} {what}")
     }
 
+    /// Whether the fault is a problem of one instance of its workloads. It is if its cause names the instance, or if a working
+    /// web server gets no answer from any of them.
+    pub fn involves_instance(&self, job: &Name, slot: u32) -> bool {
+        let object = self.problem.cause.as_ref().and_then(|cause| cause.object.as_ref());
+        let named = object.and_then(|object| object.name.rsplit_once('/'));
+        (self.extent == Extent::Down && self.problem.code != ProblemCode::WebServerFails)
+            || named.is_some_and(|(name, number)| name == job.as_str() && number.parse::<u32>() == Ok(slot))
+    }
+
     /// Returns the sentences of the problem and of its causes, from the effect to the cause.
     pub fn describe(&self) -> String {
         let causes = std::iter::successors(self.problem.cause.as_deref(), |cause| cause.cause.as_deref());

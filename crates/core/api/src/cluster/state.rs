@@ -104,6 +104,10 @@ pub struct ClusterState {
     pub registered: OrdMap<Name, Vec<SocketAddrV4>>,
     /// Soft state: whether each site works for its visitors, by its stored name. A site without recent evidence is absent.
     pub site_health: OrdMap<String, super::site_health::SiteHealth>,
+    /// Soft state: the faults in `site_health`, by the jobs and containers that they name. [`Self::set_site_health`] writes both.
+    pub site_faults: OrdMap<Name, Vec<Arc<super::site_health::SiteFault>>>,
+    /// Soft state: the databases whose primary has failed its latest test of commits.
+    pub unwritable_databases: OrdSet<Name>,
     /// Soft state: the latest report of each server.
     pub reports: OrdMap<Name, Arc<Report>>,
     /// Soft state: whether each server is up.
@@ -179,6 +183,18 @@ impl ClusterState {
     /// Keeps the current index, so that [`Self::index`] need not catch up again.
     pub fn refresh_index(&mut self) {
         self.last_index = self.index();
+    }
+
+    /// Replaces the verdicts on all sites.
+    pub fn set_site_health(&mut self, health: OrdMap<String, super::site_health::SiteHealth>) {
+        self.site_faults = OrdMap::new();
+        for verdict in health.values() {
+            let super::site_health::SiteHealth::Failing(fault) = verdict else { continue };
+            for workload in &fault.workloads {
+                self.site_faults.entry(workload.clone()).or_default().push(Arc::clone(fault));
+            }
+        }
+        self.site_health = health;
     }
 
     /// Returns a server's liveness, which is `Unknown` if none is recorded.

@@ -30,6 +30,9 @@ pub struct SiteView {
     pub spec: Site,
     /// The site's UID, generation, labels, annotations and owner.
     pub metadata: Option<ObjectMeta>,
+    /// How the site fails its visitors, if it does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problem: Option<String>,
 }
 
 /// A request to create a site or one of its paths, or to change some settings. Omitted settings stay as they are.

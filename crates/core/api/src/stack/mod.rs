@@ -216,7 +216,8 @@ pub struct ApplicationView {
 pub struct StackMember {
     /// The object.
     pub object: ObjectRef,
-    /// Whether everything that the object runs is healthy or has completed. It is true for an object that runs nothing.
+    /// Whether everything that the object runs is healthy or has completed. It is true for an object that runs nothing, except
+    /// for a site that fails its visitors.
     pub ready: bool,
     /// A short description of what the object runs, such as `2/3 healthy`. It is empty for an object that runs nothing.
     pub status: String,

@@ -44,7 +44,7 @@ pub enum JobState {
     RollingBack,
     /// An upgrade failed, and the previous revision was restored.
     RolledBack,
-    /// An instance crashes or fails its checks.
+    /// An instance crashes or fails its checks, the job's site fails, its data cannot be written, or its schedule is behind.
     Failing,
     /// Every instance has exited with 0.
     Completed,

@@ -153,6 +153,17 @@ impl ServerView {
     }
 }
 
+/// A volume in a list.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ListedVolume {
+    /// The volume's settings and users.
+    #[serde(flatten)]
+    pub view: VolumeView,
+    /// Why the volume cannot be written, if it cannot.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problem: Option<String>,
+}
+
 /// A job in a list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct JobView {

@@ -86,14 +86,16 @@ pub fn visitors(report: &IncidentReport, view: &StackView) -> Option<(Tone, &'st
     let outages = Vec::from_iter(of_stack(report, view).into_iter().filter(|incident| incident.is_outage));
     let fails = |host: &str| outages.iter().any(|incident| incident.includes(ObjectKind::Site, host));
     let answers = |host: &str| report.answering_sites.iter().any(|site| site.name == host);
-    Some(if sites(view).any(fails) {
+    let has_fault = view.objects.iter().any(|member| member.object.kind == ObjectKind::Site && !member.ready);
+    Some(if has_fault || sites(view).any(fails) {
         (Tone::Bad, "fails for visitors")
     } else if outages.iter().any(|incident| view.objects.iter().any(|member| is_down(member, incident))) {
         (Tone::Bad, "its database is down")
     } else if sites(view).any(answers) {
         (Tone::Good, "reachable")
     } else {
-        (Tone::Neutral, "no recent visitors")
+        // The job may sleep, or the checks may have no result yet.
+        (Tone::Neutral, "no recent answer")
     })
 }
 
@@ -136,7 +138,7 @@ mod tests {
         let view: StackView =
             api::json::from_value(json!({"name": "shop", "revision": 1, "history": [], "objects": objects})).unwrap();
         let mut report = IncidentReport::default();
-        assert_eq!(visitors(&report, &view), Some((Tone::Neutral, "no recent visitors")));
+        assert_eq!(visitors(&report, &view), Some((Tone::Neutral, "no recent answer")));
         report.answering_sites.push(view.objects[0].object.clone());
         assert_eq!(visitors(&report, &view), Some((Tone::Good, "reachable")));
         report.incidents = vec![lost_database(json!([db, {"kind": "container", "name": "shop-db"}]))];

@@ -75,7 +75,8 @@ fn apply_event(cached: &mut CachedState, event: Event) -> Result<(), OpenError> 
             fresh.state.revision = revision;
             fresh.state.reports = std::mem::take(&mut cached.state.reports);
             fresh.state.liveness = std::mem::take(&mut cached.state.liveness);
-            fresh.state.site_health = std::mem::take(&mut cached.state.site_health);
+            fresh.state.set_site_health(std::mem::take(&mut cached.state.site_health));
+            fresh.state.unwritable_databases = std::mem::take(&mut cached.state.unwritable_databases);
             fresh.state.strays = std::mem::take(&mut cached.state.strays);
             fresh.state.registered = std::mem::take(&mut cached.state.registered);
             (fresh.sequence, fresh.manifest_changes) = (cached.sequence, cached.manifest_changes);

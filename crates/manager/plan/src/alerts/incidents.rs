@@ -4,6 +4,7 @@ use super::{AlertKey, Detection, Inputs, Symptom};
 use api::{
     Name,
     alert::Condition,
+    cluster::site_health::SiteHealth,
     collections::Order as _,
     incident::{Incident, IncidentReport},
     object::{ObjectKind, ObjectRef},
@@ -150,9 +151,15 @@ pub fn report(inputs: &Inputs<'_>, found: &Detection) -> IncidentReport {
             owners.filter(|owner| owner.kind == ObjectKind::Stack).filter_map(|owner| owner.parsed_name()).collect();
         Incident { stacks: stacks.into_iter().collect(), ..incident }
     };
-    let answering = inputs.observed.responses.iter().filter(|(_, (all, failed))| all > failed);
-    IncidentReport {
-        incidents: groups.iter().take(MAX_LISTED).map(describe).collect(),
-        answering_sites: answering.map(|(site, _)| ObjectRef::new(ObjectKind::Site, site)).collect(),
-    }
+    IncidentReport { incidents: groups.iter().take(MAX_LISTED).map(describe).collect(), answering_sites: answering_sites(inputs) }
+}
+
+/// Returns the sites that work. The responses of the last five minutes count only for a site that the checks cannot judge.
+fn answering_sites(inputs: &Inputs<'_>) -> Vec<ObjectRef> {
+    let health = &inputs.state.site_health;
+    let working = health.iter().filter(|(_, one)| matches!(one, SiteHealth::Working | SiteHealth::WorkingWithoutPage));
+    let visited = inputs.observed.responses.iter().filter(|(_, (all, failed))| all > failed).map(|(site, _)| site);
+    let mut sites: BTreeSet<&String> = working.map(|(site, _)| site).collect();
+    sites.extend(visited.filter(|site| health.get(*site).and_then(SiteHealth::fault).is_none()));
+    sites.into_iter().map(|site| ObjectRef::new(ObjectKind::Site, site)).collect()
 }

@@ -5,6 +5,7 @@ mod causes;
 pub mod due_work;
 mod instance;
 mod job;
+pub mod listed;
 mod writes;
 
 pub(crate) use causes::servers_of;

@@ -11,8 +11,9 @@ pub fn with_site_faults(state: &ClusterState, target: &Target, mut why: Explanat
     let faults = name.project().entries(&state.site_health).filter_map(|(site, health)| Some((site, health.fault()?)));
     for (site, fault) in faults.filter(|(_, fault)| fault.workloads.contains(name)).take(MAX_SITES) {
         let summary = fault.summary(local_name(site));
-        if why.problem.is_none() && target.slot.is_none() {
-            why.answer = format!("{name} runs, but {summary}");
+        if why.problem.is_none() && target.slot.is_none_or(|slot| fault.involves_instance(name, slot)) {
+            let instance = target.slot.map(|slot| format!("/{slot}")).unwrap_or_default();
+            why.answer = format!("{name}{instance} runs, but {summary}");
             why.facts.insert(0, fault.describe());
             why.problem = Some(Box::new(fault.problem.clone()));
             why.fix = why.fix.take().or_else(|| Some(format!("roost logs {name}")));

@@ -4,9 +4,12 @@ use super::{
     proxy_instances::{put, run},
     simulation::{World, name, world},
 };
+use crate::alerts::{Inputs, Observations, detect, report};
+use crate::diagnosis::{self, listed};
 use crate::site_health::{Findings, Monitor, PageTrial, TrialVerdict, upgrades_on_trial};
 use api::{
     Span, Target,
+    alert::AlertSettings,
     cluster::site_health::{Extent, SiteHealth},
     network::site_visits::{Answer, Visit, Visitors},
     object::{ObjectKind, ObjectMeta, ObjectRef, Uid},
@@ -16,6 +19,7 @@ use api::{
     resource::{Autoscaler, Record, Spec},
     spec::GuardFailure,
     stack::StackOrigin,
+    view::JobState,
 };
 use serde_json::json;
 use std::{collections::BTreeMap, net::Ipv4Addr, sync::Arc};
@@ -57,7 +61,7 @@ impl Shop {
         let answers: Vec<Answer> = all.iter().map(|visit| if is_page(visit) { page(*visit.to.ip()) } else { OK }).collect();
         self.visits = all.into_iter().filter(is_page).collect();
         let found = self.monitor.finish(&self.world.state, round, &answers);
-        self.world.state.site_health = found.health.clone();
+        self.world.state.set_site_health(found.health.clone());
         found
     }
 
@@ -169,6 +173,39 @@ fn one_of_several_instances_is_replaced_but_none_if_all_fail_alike() {
     let hung = shop.first_address();
     assert_eq!(shop.rounds(1, WAITING, &|at| if at == hung { Answer::Silent } else { OK }), 1);
     assert_eq!(shop.fault(), Some((ProblemCode::PageFails, Extent::PartlyDown)));
+}
+
+#[test]
+fn lists_show_a_failing_site_that_the_diagnosis_for_waits_ignores() {
+    let states = |shop: &Shop| {
+        let (state, now) = (&shop.world.state, shop.world.now);
+        let spec = &state.jobs["web"];
+        let own = diagnosis::of_job(state, spec, now);
+        [own, listed::job(state, spec, own, now)].map(|one| (one.state, one.healthy))
+    };
+    let (mut shop, running) = (Shop::new(3), (JobState::Running, 3));
+    shop.rounds(10, WAITING, &|_| Answer::Silent);
+    assert_eq!(states(&shop), [running, (JobState::Failing, 0)]);
+    let hung = shop.first_address();
+    shop.round(WAITING, &|at| if at == hung { Answer::Silent } else { OK });
+    assert_eq!(states(&shop), [running, (JobState::Failing, 2)]);
+    shop.rounds(3, SERVED, &|_| OK);
+    assert_eq!(states(&shop), [running; 2]);
+}
+
+#[test]
+fn a_quiet_site_answers_and_a_failing_one_does_not_despite_earlier_visitors() {
+    let answering = |shop: &Shop, observed: &Observations| {
+        let (state, now) = (&shop.world.state, shop.world.now);
+        let inputs = Inputs { state, observed, settings: &|_| AlertSettings::default(), firing: &[].into(), now, wall: now };
+        report(&inputs, &detect(&inputs)).answering_sites
+    };
+    let (mut shop, mut observed) = (Shop::new(1), Observations::default());
+    shop.rounds(4, NOBODY, &|_| OK);
+    assert_eq!(answering(&shop, &observed), [ObjectRef::new(ObjectKind::Site, SITE)]);
+    observed.responses.insert(SITE.to_owned(), (100, 0));
+    shop.rounds(2, WAITING, &|_| Answer::Silent);
+    assert!(answering(&shop, &observed).is_empty());
 }
 
 #[test]

@@ -53,7 +53,7 @@ impl SiteChecks {
         let found = monitor.finish(&state, round, &answers);
         let health = found.health;
         if health != state.site_health {
-            self.cluster.cache().update(|cached| cached.state.site_health = health);
+            self.cluster.cache().update(|cached| cached.state.set_site_health(health));
         }
         for hung in &found.replacements {
             if let Err(error) = self.replace(hung).await {

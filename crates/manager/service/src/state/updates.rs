@@ -4,6 +4,8 @@ use api::{
     ClusterState, Name, Timestamp,
     object::{ObjectKind, ObjectRef},
     plan::Owner,
+    primitives::diff::changed_keys,
+    problem::ProblemCode,
 };
 use cluster::{CachedState, Cluster};
 use plan::{Changes, diagnosis};
@@ -53,11 +55,24 @@ impl Interest {
         match self {
             Self::Everything => true,
             _ if old.cluster != new.cluster || !old.records.is_same(&new.records) => true,
+            _ if have_faults_changed(old, new) => true,
             Self::Instances => !old.metadata.ptr_eq(&new.metadata) || !changes().workloads.is_empty(),
             Self::AllJobs => old.jobs.len() != new.jobs.len() || affects_jobs(old, new, &changes(), new.jobs.keys()),
             Self::Jobs(names) => affects_jobs(old, new, &changes(), names.iter()),
         }
     }
+}
+
+/// Whether the faults that [`diagnosis::listed`] reads may differ between two states.
+fn have_faults_changed(old: &ClusterState, new: &ClusterState) -> bool {
+    let unwritable = |state: &ClusterState, server: &Name| -> Vec<Option<ObjectRef>> {
+        let all = state.reports.get(server).into_iter().flat_map(|report| &report.coded_problems);
+        let failed = all.filter(|one| matches!(one.code, ProblemCode::DiskFailing | ProblemCode::VolumeUnwritable));
+        failed.map(|one| one.object.clone()).collect()
+    };
+    old.site_faults != new.site_faults
+        || old.unwritable_databases != new.unwritable_databases
+        || changed_keys(&old.reports, &new.reports).any(|server| unwritable(old, server) != unwritable(new, server))
 }
 
 fn affects_jobs<'a>(
@@ -159,6 +174,7 @@ mod tests {
         assert_eq!(affected(&|state| drop(state.metadata.remove("container/c1"))), [false, false, true]);
         assert_eq!(affected(&|state| end(state, 0xab)), [true; 3]);
         assert_eq!(affected(&|state| state.jobs.clear()), [true; 3]);
+        assert_eq!(affected(&|state| drop(state.unwritable_databases.insert("db".parse().unwrap()))), [true; 3]);
         assert_eq!(affected(&|state| drop(state.metadata.remove("job/web"))), [true; 3]);
         assert_eq!(affected(&|state| *state.liveness.get_mut("s1").unwrap() = Liveness::Lost), [true; 3]);
     }

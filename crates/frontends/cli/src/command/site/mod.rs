@@ -136,13 +136,15 @@ struct Row {
     /// The site's web server. Set only when the sites of all web servers are listed.
     #[serde(skip_serializing_if = "Option::is_none")]
     webserver: Option<Name>,
+    /// How the site fails its visitors.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    problem: Option<String>,
 }
 
-const COLUMNS: &[Column<Row>] = &[
-    column("URL", |row| format!("{}://{}", if row.https { "https" } else { "http" }, row.url)),
-    column("BACKEND", |row| row.backend.clone()),
-    column("WEBSERVER", |row| output::or_dash(row.webserver.as_ref())),
-];
+const URL: Column<Row> = column("URL", |row| format!("{}://{}", if row.https { "https" } else { "http" }, row.url));
+const BACKEND: Column<Row> = column("BACKEND", |row| row.backend.clone());
+const WEBSERVER: Column<Row> = column("WEBSERVER", |row| output::or_dash(row.webserver.as_ref()));
+const PROBLEM: Column<Row> = column("PROBLEM", |row| output::or_dash(row.problem.as_ref()));
 
 /// Runs a `roost site` subcommand.
 pub async fn run(client: &Client, command: Command) -> Result<u8> {
@@ -188,9 +190,13 @@ async fn list_sites(client: &Client, webserver: Option<&Name>, list: &ListArgs) 
             backend: to.to_owned(),
             https: view.spec.is_secure(),
             webserver: webserver.is_none().then(|| view.webserver.clone()),
+            problem: view.problem.clone(),
         })
     });
-    output::list(rows.collect(), &COLUMNS[..COLUMNS.len() - usize::from(webserver.is_some())], list)
+    let mut columns = vec![URL, BACKEND];
+    columns.extend(webserver.is_none().then_some(WEBSERVER));
+    columns.extend(all.iter().any(|view| view.problem.is_some()).then_some(PROBLEM));
+    output::list(rows.collect(), &columns, list)
 }
 
 async fn delete_sites(client: &Client, webserver: Option<&Name>, removal: &SiteRemoval, dry_run: bool) -> Result<u8> {

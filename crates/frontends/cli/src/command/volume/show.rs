@@ -11,7 +11,7 @@ use crate::{
 };
 use api::{
     Name, Result, Span, Timestamp, path,
-    view::VolumeView,
+    view::{ListedVolume, VolumeView},
     volume::{Driver, SnapshotCost, Storage, request::VolumeDetails},
 };
 use dockermap::volume::DockerVolume;
@@ -42,34 +42,37 @@ fn format_copy_count(view: &VolumeView) -> Option<String> {
     Some(format!("{}/{}", record.copies.values().flatten().count() + 1, record.replication?.copies))
 }
 
-const COLUMNS: &[Column<VolumeView>] = &[
-    column("NAME", |row| row.name.clone()),
-    column("SERVER", server),
-    column("DRIVER", |row| storage(row).driver.as_str().to_owned()),
-    column("SIZE", |row| or_dash(storage(row).size)),
-    column("COPIES", |row| or_dash(format_copy_count(row))),
-    column("USED-BY", users),
+/// The last column is shown only while a volume has a problem.
+const COLUMNS: &[Column<ListedVolume>] = &[
+    column("NAME", |row| row.view.name.clone()),
+    column("SERVER", |row| server(&row.view)),
+    column("DRIVER", |row| storage(&row.view).driver.as_str().to_owned()),
+    column("SIZE", |row| or_dash(storage(&row.view).size)),
+    column("COPIES", |row| or_dash(format_copy_count(&row.view))),
+    column("USED-BY", |row| users(&row.view)),
+    column("PROBLEM", |row| or_dash(row.problem.as_ref())),
 ];
 
 pub async fn list(client: &Client, VolumeListArgs { format, mut list }: VolumeListArgs) -> Result<u8> {
     crate::resource::filter_names::check_server_filter(client, &list).await?;
-    let mut rows: Vec<VolumeView> = client.get(path::VOLUMES).await?;
+    let mut rows: Vec<ListedVolume> = client.get(path::VOLUMES).await?;
     for PairArg(key, value) in std::mem::take(&mut list.filter) {
         match (key.as_str(), value.as_str()) {
             ("dangling", wanted @ ("true" | "1" | "false" | "0")) => {
                 // The manager of an earlier release ignores the parameter, and lists all volumes.
                 let dangling: Vec<VolumeView> = client.get(&format!("{}?dangling=true", path::VOLUMES)).await?;
                 let is_listed = |row: &VolumeView| dangling.iter().any(|one| one.name == row.name && one.server == row.server);
-                rows.retain(|row| (row.used_by.is_empty() && is_listed(row)) == matches!(wanted, "true" | "1"));
+                rows.retain(|row| (row.view.used_by.is_empty() && is_listed(&row.view)) == matches!(wanted, "true" | "1"));
             }
-            ("label", asked) => rows.retain(|row| is_labelled(row, asked)),
-            ("driver", "local") => rows.retain(|row| storage(row).driver == Driver::Dir),
+            ("label", asked) => rows.retain(|row| is_labelled(&row.view, asked)),
+            ("driver", "local") => rows.retain(|row| storage(&row.view).driver == Driver::Dir),
             _ => list.filter.push(PairArg(key, value)),
         }
     }
-    let Some(template) = Template::from_flag(format.as_deref())? else { return output::list(rows, COLUMNS, &list).map(|()| 0) };
+    let columns = &COLUMNS[..COLUMNS.len() - usize::from(rows.iter().all(|row| row.problem.is_none()))];
+    let Some(template) = Template::from_flag(format.as_deref())? else { return output::list(rows, columns, &list).map(|()| 0) };
     output::filter_and_sort(&mut rows, COLUMNS, &list)?;
-    let rows: Vec<_> = rows.into_iter().map(|view| DockerVolume::from_view(view, None)).collect();
+    let rows: Vec<_> = rows.into_iter().map(|row| DockerVolume::from_view(row.view, None)).collect();
     output::print(&template.render_list(&rows, &[("Name", "VOLUME NAME"), ("Driver", "DRIVER"), ("Scope", "SCOPE")])?).map(|()| 0)
 }
 

@@ -1,7 +1,7 @@
 //! Volumes, with their copies and snapshots.
 
 use api::object::ObjectKind;
-use api::view::VolumeView;
+use api::view::{ListedVolume, VolumeView};
 use api::volume::request::VolumeDetails;
 use api::volume::{Driver, SnapshotCost};
 use api::{Bytes, Name, Result, Span};
@@ -111,9 +111,9 @@ fn values(cx: &Context, view: &VolumeView) -> [Text; 4] {
 }
 
 pub async fn list(cx: &Context) -> Result<Page> {
-    let views: Vec<VolumeView> = cx.get(api::path::VOLUMES).await?;
-    let rows = views.iter().map(|view| {
-        let (tone, word) = state(view);
+    let views: Vec<ListedVolume> = cx.get(api::path::VOLUMES).await?;
+    let rows = views.iter().map(|ListedVolume { view, problem }| {
+        let (tone, word) = if problem.is_some() { (Tone::Bad, "cannot be written") } else { state(view) };
         let mut row = vec![Text::link(&view.name, cx.href("/volume", &identity(view))), Text::status(tone, word)];
         row.extend(values(cx, view));
         row

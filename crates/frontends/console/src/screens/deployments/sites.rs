@@ -11,10 +11,11 @@ use crate::context::{Context, search_field};
 use api::{
     Error, Result,
     collections::CollectMap as _,
+    object::site::SiteView,
     resource::{RecordView, Site, Spec, Webserver, frontend::https::CertificateView},
 };
-use std::collections::BTreeMap;
-use web::{Block, Page, Table, Text};
+use std::collections::{BTreeMap, BTreeSet};
+use web::{Block, Page, Table, Text, Tone};
 
 fn with_spec(view: &RecordView) -> Option<(&RecordView, &Webserver)> {
     if let Spec::Webserver(spec) = &view.record.spec { Some((view, spec)) } else { None }
@@ -24,6 +25,9 @@ pub async fn list(cx: &Context) -> Result<Page> {
     let all: Vec<RecordView> = cx.get("/v1/webservers").await?;
     let certificates: Vec<CertificateView> = cx.get("/v1/certificates").await?;
     let by_site: BTreeMap<_, _> = certificates.iter().map(|one| ((one.served_by.as_str(), one.host.as_str()), one)).collect_map();
+    let views: Vec<SiteView> = cx.get(api::object::site::PATH).await?;
+    let failing = views.iter().filter(|one| one.problem.is_some());
+    let failing: BTreeSet<(&str, &str)> = failing.map(|one| (one.webserver.as_str(), one.name.as_str())).collect();
     let (mut sites, mut webservers) = (Vec::new(), Vec::new());
     for (view, spec) in all.iter().filter_map(with_spec) {
         let name = view.record.name.as_str();
@@ -33,6 +37,11 @@ pub async fn list(cx: &Context) -> Result<Page> {
                 Text::Several(site.routes().map(|(_, to)| backend_link(cx, to)).collect()),
                 certificate(by_site.get(&(name, host.as_str())).copied(), cx.now),
                 Text::plain(name),
+                if failing.contains(&(name, host.as_str())) {
+                    Text::status(Tone::Bad, "fails for visitors")
+                } else {
+                    Text::optional(None::<&str>)
+                },
             ]);
         }
         webservers.push(vec![
@@ -49,7 +58,7 @@ pub async fn list(cx: &Context) -> Result<Page> {
     let buttons = publish.clone().into_iter().chain(ADD_WEBSERVER.button(cx, &[])).collect();
     let mut page = Page { buttons, filters: vec![search_field(cx)], ..Page::new("Sites") };
     let notice = empty("No sites yet", "A site serves a job at a host name, over HTTP or HTTPS.", publish);
-    page.add("", table_or(cx, Table::new(&["Host name", "Backends", "Certificate", "Web server"], sites), notice));
+    page.add("", table_or(cx, Table::new(&["Host name", "Backends", "Certificate", "Web server", "Problem"], sites), notice));
     if !webservers.is_empty() {
         page.add(
             "Web servers",

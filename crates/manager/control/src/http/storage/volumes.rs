@@ -9,7 +9,7 @@ use crate::http::{
 use api::{
     Name, path,
     project::ObjectNames as _,
-    view::{ChangeSummary, VolumeView},
+    view::{ChangeSummary, ListedVolume},
     volume::{
         Storage, VolumeSnapshot,
         agent_request::Epochs,
@@ -32,7 +32,7 @@ use wire::server::{Body, Json};
 pub const OPERATIONS: &[Operation] = &[
     op::get("/v1/volumes", "list_volumes", "List named volumes, with the containers and jobs that use them")
         .query::<VolumeListQuery>()
-        .json_response::<Vec<VolumeView>>(),
+        .json_response::<Vec<ListedVolume>>(),
     op::post("/v1/volumes", "create_volume", "Create a volume")
         .query::<DryRun>()
         .request_body::<NewVolume>()
@@ -168,8 +168,9 @@ async fn list(
     State(volumes): State<Volumes>,
     InScope(scope): InScope,
     Query(query): Query<VolumeListQuery>,
-) -> Json<Vec<VolumeView>> {
-    Json(if query.dangling { volumes.list_unowned(scope).await } else { volumes.list(scope).await })
+) -> Json<Vec<ListedVolume>> {
+    let views = if query.dangling { volumes.list_unowned(scope).await } else { volumes.list(scope).await };
+    Json(volumes.with_problems(views))
 }
 
 async fn show(

@@ -19,6 +19,7 @@ use api::{
     view::JobChange,
 };
 use cluster::CachedState;
+use plan::diagnosis::listed;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -108,6 +109,20 @@ pub(super) fn member(cached: &CachedState, object: ObjectRef) -> StackMember {
         _ => (false, "failed".to_owned()),
     };
     StackMember { object: awaited.object, ready, status }
+}
+
+/// Like [`member`], but an object that passes its checks and does not do its work is not ready. No wait may depend on this.
+pub(super) fn listed_member(cached: &CachedState, object: ObjectRef) -> StackMember {
+    let (state, own) = (&cached.state, member(cached, object));
+    let fails = match (own.object.kind, own.object.parsed_name()) {
+        (ObjectKind::Site, _) => state.site_health.get(&own.object.name).is_some_and(|health| health.fault().is_some()),
+        (ObjectKind::Job, Some(name)) => {
+            state.jobs.get(&name).is_some_and(|spec| listed::job_fails(state, spec, cluster::clock::now()))
+        }
+        (ObjectKind::Container | ObjectKind::Other(api::resource::Kind::Db), Some(name)) => listed::container_fails(state, &name),
+        _ => false,
+    };
+    if own.ready && fails { StackMember { ready: false, status: "failing".to_owned(), ..own } } else { own }
 }
 
 fn status(cached: &CachedState, awaited: &Awaited) -> Verdict {

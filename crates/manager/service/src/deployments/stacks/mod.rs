@@ -100,7 +100,7 @@ fn view(actor: &Actor, cached: &CachedState, stack: Stack) -> StackView {
     let visible = members.filter(|object| crate::state::objects::visibility::may_see(actor, object));
     StackView {
         application,
-        objects: visible.map(|object| health::member(cached, object)).collect(),
+        objects: visible.map(|object| health::listed_member(cached, object)).collect(),
         operation: operation_of(cached, &stack.name).map(|one| one.view.id.clone()),
         metadata: cached.state.metadata_of(&history::stack_ref(&stack.name)),
         stack,

@@ -97,7 +97,9 @@ pub fn view(state: &ClusterState, scope: ProjectScope, host: &str, webserver: &N
     let metadata = state.metadata_of(&object).filter(|_| ProjectId::DEFAULT.owns(host));
     let mut spec = Site { project: ProjectId::DEFAULT, ..stored.clone() };
     spec.secrets(host).for_each(|(_, secret)| *secret = Default::default());
-    Some(SiteView { name: host.to_owned(), webserver: webserver.clone(), spec, metadata })
+    let fault = state.site_health.get(&object.name).and_then(|health| health.fault());
+    let problem = fault.map(|fault| format!("{}: {}", fault.summary(host), fault.describe()));
+    Some(SiteView { name: host.to_owned(), webserver: webserver.clone(), spec, metadata, problem })
 }
 
 impl Sites {

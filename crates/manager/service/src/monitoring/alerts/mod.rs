@@ -16,6 +16,7 @@ use api::{
     cluster::store_key,
     collections::Order as _,
     incident::IncidentReport,
+    problem::{Problem, ProblemCode},
     project::{ProjectId, ProjectScope},
 };
 use cluster::{Cluster, Write, clock, codec::encode};
@@ -121,13 +122,23 @@ impl Alerts {
     /// Fires and resolves alerts, stores the changes, and returns all alerts.
     pub async fn evaluate(&self, observed: &Observations, explainer: &Explainer) -> Result<Vec<Alert>> {
         let mut stored = self.load().await?;
-        self.measured.replace(observed.measured.problems.clone());
+        self.publish(&observed.measured.problems);
         self.step(&mut stored, observed, explainer);
         stored.apply_silences();
         if !self.is_store_unwritable() {
             self.save(&mut stored).await?;
         }
         Ok(stored.all().cloned().collect())
+    }
+
+    /// Gives the measured problems to explanations, and the databases that cannot commit to lists.
+    fn publish(&self, problems: &[Problem]) {
+        self.measured.replace(problems.to_vec());
+        let failed = problems.iter().filter(|problem| problem.code == ProblemCode::DatabaseUnwritable);
+        let names: imbl::OrdSet<Name> = failed.filter_map(|problem| problem.object.as_ref()?.parsed_name()).collect();
+        if names != self.cluster.state().unwritable_databases {
+            self.cluster.cache().update(|cached| cached.state.unwritable_databases = names);
+        }
     }
 
     /// Whether this is the only manager, and its disk fails. Its alerts are then sent first, and stored once the disk works.

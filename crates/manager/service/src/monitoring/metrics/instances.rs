@@ -64,7 +64,7 @@ fn instances(page: &mut Page, cluster: &ClusterState, name: &Name, plan: &JobPla
     let (mut tally, lists_all) = (Tally::new(), cluster.index().count() <= MAX_LISTED_INSTANCES);
     tally.add(InstanceState::Waiting, plan.waiting.len());
     for (placement, found) in plan::diagnosis::of_instances(cluster, plan, cluster::clock::now()) {
-        tally.add(found.diagnosis.state, 1);
+        tally.add(plan::diagnosis::listed::instance(cluster, Owner::Job(name), placement, found.diagnosis).state, 1);
         if let Some(report) = found.report.filter(|report| lists_all || report.restarts > 0) {
             restarts(page, placement.id, &Owner::Job(name).instance_name(placement), report.restarts);
         }

@@ -57,7 +57,11 @@ pub fn container(state: &ClusterState, spec: &ContainerSpec) -> ContainerView {
             view.stuck = view.message.is_some() && plan::is_stuck(state, &spec.template);
         }
     }
-    of_current_run(view, diagnosis::of_container(state, spec, clock::now()))
+    let mut found = diagnosis::of_container(state, spec, clock::now());
+    if let Some(placement) = placement {
+        found.diagnosis = diagnosis::listed::instance(state, Owner::Container(&spec.name), placement, found.diagnosis);
+    }
+    of_current_run(view, found)
 }
 
 fn of_current_run(mut view: ContainerView, found: Finding<'_>) -> ContainerView {
@@ -143,7 +147,9 @@ fn instance(state: &ClusterState, job: &Name, spec: Option<&Arc<JobSpec>>, place
     view.ipv6 = template.map(|template| plan::ipv6_addresses(state, placement, template.network)).unwrap_or_default();
     let found = state.job_plans.get(job).map(|plan| diagnosis::of_instance(state, plan, placement, clock::now()));
     let found = found.map(|found| spec.map_or(found, |spec| found.with_requests(spec, placement)));
-    of_current_run(view, found.unwrap_or(Finding::in_state(InstanceState::Removing)))
+    let mut found = found.unwrap_or(Finding::in_state(InstanceState::Removing));
+    found.diagnosis = diagnosis::listed::instance(state, Owner::Job(job), placement, found.diagnosis);
+    of_current_run(view, found)
 }
 
 fn empty_view() -> ContainerView {
@@ -260,7 +266,7 @@ pub fn job_with(state: &ClusterState, name: &Name, listed: Listed) -> Option<Job
     let waits = hold.is_some() || plan.is_some_and(|plan| plan.waiting.iter().any(|waiting| waiting.after.is_some()));
     let stuck_because = if waits { plan::stuck_reasons(state, &spec) } else { Vec::new() };
     Some(JobView {
-        diagnosis: Some(found),
+        diagnosis: Some(diagnosis::listed::job(state, &spec, found, clock::now())),
         asleep: found.state == JobState::Asleep,
         awaits_servers: plan::fleets::awaits_servers(state, name, clock::now()),
         stuck: !stuck_because.is_empty(),

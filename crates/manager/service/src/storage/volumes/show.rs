@@ -6,7 +6,7 @@ use api::{
     collections::Order as _,
     problem::{Problem, ProblemCode},
     project::ProjectScope,
-    view::{Explanation, VolumeView},
+    view::{Explanation, ListedVolume, VolumeView},
     volume::request::{SnapshotOnServer, VolumeDetails},
 };
 
@@ -20,6 +20,16 @@ impl Volumes {
     pub async fn list_unowned(&self, scope: ProjectScope) -> Vec<VolumeView> {
         self.cluster.wait_for_reports().await;
         crate::storage::inventory::unowned_volumes(&self.cluster.cached(), scope)
+    }
+
+    /// Adds to each volume of a list why it cannot be written. It asks no server.
+    pub fn with_problems(&self, views: Vec<VolumeView>) -> Vec<ListedVolume> {
+        let state = self.cluster.state();
+        let listed = |view: VolumeView| {
+            let problem = view.server.as_ref().and_then(|server| plan::diagnosis::unwritable_volume(&state, &view.name, server));
+            ListedVolume { view, problem: problem.map(|problem| problem.to_string()) }
+        };
+        views.into_iter().map(listed).collect()
     }
 
     /// Returns a volume with its snapshots and problems.

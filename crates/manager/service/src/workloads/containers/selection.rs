@@ -45,7 +45,9 @@ impl ContainerRef {
     pub fn state(&self, state: &ClusterState) -> Option<InstanceState> {
         let Self::Instance(job, _, at) = self else { return Some(self.view(state)?.diagnosed().state) };
         let plan = state.job_plans.get(job)?;
-        Some(plan::diagnosis::of_instance(state, plan, plan.placements.get(*at)?, cluster::clock::now()).diagnosis.state)
+        let placement = plan.placements.get(*at)?;
+        let own = plan::diagnosis::of_instance(state, plan, placement, cluster::clock::now()).diagnosis;
+        Some(plan::diagnosis::listed::instance(state, Owner::Job(job), placement, own).state)
     }
 
     /// Returns the server that the view has.

@@ -25,6 +25,8 @@ fn a_faulty_disk_is_reported_and_gets_no_work(fault: DiskFault, cause: &'static 
         assert_eq!(alert["cause"], cause);
         let why = lab.roost(&words("why keeper")).stdout;
         assert!(why.contains("keeper has a problem") && why.contains("volume data on s2 cannot be written"), "{why}");
+        assert!(ok(lab, "ls").stdout.contains("unhealthy"));
+        assert!(ok(lab, "volume list").stdout.contains("volume data on s2 cannot be written"));
         assert!(lab.roost(&words("why s2")).stdout.contains("roost server drain s2"));
         ok(lab, &format!("job add tiny 2 --name web -s spread {SLEEP}"));
         assert_eq!(lab.instances_on("web", "s1").len(), 2);
@@ -64,6 +66,7 @@ fn a_database_that_cannot_commit_is_reported() {
         advance(PROMISED);
         inbox.expect("firing", &["database_unwritable db"]);
         assert!(lab.roost(&words("why db")).stdout.contains("its primary cannot commit: it is set to read-only"));
+        assert!(ok(lab, "db list").stdout.contains("unhealthy"));
         fixtures::instance(&lab.cluster, 1).set_read_only(false).unwrap();
         advance(MINUTE * 3);
         inbox.expect("resolved", &["database_unwritable db"]);
@@ -78,6 +81,7 @@ fn a_schedule_behind_a_hung_run_is_reported() {
         advance(MINUTE * 4);
         inbox.expect("firing", &["schedule_behind report"]);
         assert!(lab.roost(&words("why report")).stdout.contains("no run starts, because report-"));
+        assert_eq!(lab.job("report").diagnosed().state, api::view::JobState::Failing);
         ok(lab, "job delete report");
         advance(MINUTE * 3);
         inbox.expect("resolved", &["schedule_behind report"]);
