@@ -5,6 +5,7 @@
 
 use api::{
     ClusterState, Name,
+    assignment::sections::NETWORKS,
     cluster::server::Liveness,
     network::{
         connectivity::{Hop, PathCheckView},
@@ -14,6 +15,7 @@ use api::{
     },
     object::{ObjectKind, ObjectRef},
     problem::{Problem, ProblemCode},
+    report::SectionReport,
 };
 use std::collections::BTreeSet;
 
@@ -60,10 +62,18 @@ pub fn test_results(state: &ClusterState, server: &Name, mut paths: Vec<TestedPa
     paths.iter().map(row).collect()
 }
 
-/// Returns the broken paths that a server reports, if both their ends respond.
-fn broken(state: &ClusterState, server: &Name) -> Vec<TestedPath> {
+/// Returns the servers at either end of a broken path.
+pub(crate) fn affected_servers(state: &ClusterState) -> BTreeSet<Name> {
+    let ends = |server: &Name| Vec::from_iter(broken(state, server).into_iter().flat_map(|path| [server.clone(), path.peer]));
+    state.reports.keys().flat_map(ends).collect()
+}
+
+/// Returns the broken paths that a server reports, if both their ends respond. A report without any is not decoded.
+pub(crate) fn broken(state: &ClusterState, server: &Name) -> Vec<TestedPath> {
     let is_alive = |name: &Name| state.liveness(name) == Liveness::Alive;
-    let mut paths = state.reports.get(server).map(|report| Surroundings::of(report).broken).unwrap_or_default();
+    let has_any = |section: &SectionReport| section.observed["broken"].as_array().is_some_and(|all| !all.is_empty());
+    let report = state.reports.get(server).filter(|report| report.sections.get(NETWORKS).is_some_and(has_any));
+    let mut paths = report.map(|report| Surroundings::of(report).broken).unwrap_or_default();
     paths.retain(|path| is_alive(server) && is_alive(&path.peer));
     paths
 }

@@ -8,6 +8,7 @@ use super::{
         backends::{
             Resolver,
             autoscaled::{is_counted, named_job},
+            avoided::Avoided,
             backend_service, may_differ, record_backends,
         },
         instances,
@@ -46,6 +47,8 @@ struct Expanded {
 #[derive(PartialEq)]
 struct Values {
     backends: Vec<Arc<(Backend, Vec<Member>)>>,
+    /// What a proxy leaves out of those backends.
+    avoided: Avoided,
     /// The address of a database's replica, or those of the containers that keepalived checks.
     addresses: Vec<Option<Ipv4Addr>>,
     access: Option<Arc<db::clients::Access>>,
@@ -172,7 +175,8 @@ impl<'a> Change<'a> {
         };
         let Spec::Db(spec) = &record.spec else {
             let deferred = instances::deferred_restarts(self.new, record);
-            return Values { backends, addresses: instances::checked_addresses(self.new, record), access: None, deferred };
+            let (avoided, addresses) = (Avoided::of(self.new, record), instances::checked_addresses(self.new, record));
+            return Values { backends, avoided, addresses, access: None, deferred };
         };
         let managed = |name: &Name| self.has_records && self.old.records.managed(name) != self.new.records.managed(name);
         let is_stale = self.has_leases
@@ -182,7 +186,8 @@ impl<'a> Change<'a> {
             Some(known) => known.access.clone(),
             None => (!spec.clients.is_empty()).then(|| Arc::new(db::clients::access(self.new, spec))),
         };
-        Values { backends, addresses: vec![db::replica_address(self.new, &record.name)], access, deferred: Vec::new() }
+        let addresses = vec![db::replica_address(self.new, &record.name)];
+        Values { backends, avoided: Avoided::default(), addresses, access, deferred: Vec::new() }
     }
 
     /// Whether a backend may have other members.

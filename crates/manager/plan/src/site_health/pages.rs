@@ -1,10 +1,12 @@
 //! Lists the pages by which sites are judged, with the requests for them and the backends that serve them.
 
 use crate::{
+    network::paths::affected_servers,
     resource::proxy::{
         backends::{
             Resolver,
             autoscaled::{is_counted, may_sleep},
+            avoided::Avoided,
             named_workload,
             selection::{instances_behind, jobs_behind},
         },
@@ -73,6 +75,7 @@ pub(super) struct ServedSite {
     pub name: String,
     pub proxies: Vec<Proxy>,
     pub pages: Vec<Page>,
+    pub avoided: Avoided,
 }
 
 /// The first page of one route of a site.
@@ -101,6 +104,8 @@ pub(super) struct Instance {
     pub job: Name,
     pub slot: u32,
     pub server: Name,
+    /// Whether its server is at one end of a broken path. A change of this voids the evidence about the instance.
+    pub has_broken_path: bool,
 }
 
 fn ready_proxies(state: &ClusterState, record: &Record) -> Vec<Proxy> {
@@ -117,19 +122,27 @@ pub fn web_server_hosts(state: &ClusterState) -> BTreeSet<Name> {
 
 /// Returns every site, with the pages whose backend `is_wanted`.
 pub(super) fn sites(state: &ClusterState, is_wanted: &dyn Fn(&Backend) -> bool) -> Vec<ServedSite> {
-    let (resolver, mut all) = (Resolver::new(state), Vec::new());
+    let (resolver, affected, mut all) = (Resolver::new(state), affected_servers(state), Vec::new());
     for record in state.records.of_kind(Kind::Webserver) {
-        let proxies = ready_proxies(state, record);
+        let (proxies, avoided) = (ready_proxies(state, record), Avoided::of(state, record));
         let needs_proxy_protocol = matches!(&record.spec, Spec::Webserver(own) if !own.proxy_protocol_from.is_empty());
         for (object, site) in record.site_objects() {
-            let builder = PageBuilder { resolver: &resolver, name: &object.name, site, needs_proxy_protocol };
+            let builder = PageBuilder {
+                resolver: &resolver,
+                avoided: &avoided,
+                affected: &affected,
+                name: &object.name,
+                site,
+                needs_proxy_protocol,
+            };
             let routes = site.destinations().filter_map(|(path, to)| match to {
                 Destination::Backend(backend) if !backend.scheme.is_grpc() && is_wanted(&backend) => Some((path, backend)),
                 _ => None,
             });
             let served = routes.filter(|(path, _)| reaches_backend(site, path));
             let pages = served.take(MAX_PAGES).map(|(path, backend)| builder.page(path, backend)).collect();
-            all.push(ServedSite { web_server: record.name.clone(), name: object.name, proxies: proxies.clone(), pages });
+            let (proxies, avoided) = (proxies.clone(), avoided.clone());
+            all.push(ServedSite { web_server: record.name.clone(), name: object.name, proxies, pages, avoided });
         }
     }
     all
@@ -158,6 +171,9 @@ pub(super) fn has_checks_off(job: &JobSpec) -> bool {
 
 struct PageBuilder<'a, 's> {
     resolver: &'a Resolver<'s>,
+    avoided: &'a Avoided,
+    /// The servers at either end of a broken path.
+    affected: &'a BTreeSet<Name>,
     /// The site's stored name.
     name: &'a str,
     site: &'a Site,
@@ -167,12 +183,18 @@ struct PageBuilder<'a, 's> {
 impl PageBuilder<'_, '_> {
     fn page(&self, route: &str, backend: Backend) -> Page {
         let (state, project) = (self.resolver.cluster_state(), ProjectId::of(self.name));
-        let (jobs, listed) = (jobs_behind(state, &backend), self.resolver.members(&backend));
+        let (jobs, listed) = (jobs_behind(state, &backend), self.avoided.filter(self.resolver.members(&backend)));
         let usable = || listed.iter().filter(|member| !member.vacant);
         let mut members: BTreeMap<_, _> = usable().filter_map(|member| Some((member.address()?, None))).collect();
         for job in jobs.iter().filter(|job| job.name.project() == project) {
             for (one, at) in instances_behind(state, &backend, job).into_iter().filter(|(one, _)| state.is_ready(one)) {
-                let instance = || Instance { id: one.id, job: job.name.clone(), slot: one.slot, server: one.server.clone() };
+                let instance = || Instance {
+                    id: one.id,
+                    job: job.name.clone(),
+                    slot: one.slot,
+                    server: one.server.clone(),
+                    has_broken_path: self.affected.contains(&one.server),
+                };
                 members.entry(at).and_modify(|member| *member = Some(instance()));
             }
         }

@@ -1,7 +1,7 @@
 //! Decides which hung instances of Autopilot's applications are replaced.
 //!
 //! A replacement helps only if the fault is in the instance. Nothing is therefore replaced for an error status, while all of several
-//! instances fail, or while a workload that the job needs is unhealthy.
+//! instances fail, while a workload that the job needs is unhealthy, or while the instance's server has a broken path.
 
 use super::{
     pages::{has_checks_off, is_upgrading},
@@ -47,7 +47,7 @@ impl Replacements {
         let mut chosen = Vec::new();
         for (path, page) in site.pages.iter().filter(|(_, page)| is_fault_of_instance(site, page)) {
             for member in page.members.values().filter(|member| member.silences >= HUNG_ROUNDS) {
-                let Some(instance) = &member.instance else { continue };
+                let Some(instance) = member.instance.as_ref().filter(|one| !one.has_broken_path) else { continue };
                 let earlier = self.0.get(&instance.job).map(Vec::as_slice).unwrap_or_default();
                 // A successor that has never answered shows that replacing does not help.
                 let may_help = member.has_answered || earlier.is_empty() && site.has_abandoned_requests();

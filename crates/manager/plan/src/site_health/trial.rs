@@ -2,7 +2,10 @@
 //! one answers is rolled back, and the upgrade waits for as long as the evidence does not tell.
 
 use super::pages::{self, Page, PlannedVisit, ServedSite, has_checks_off};
-use crate::resource::proxy::backends::selection::{instances_behind, leads_to};
+use crate::{
+    network::paths::affected_servers,
+    resource::proxy::backends::selection::{instances_behind, leads_to},
+};
 use api::{
     ClusterState, Name, Span, Timestamp,
     cluster::site_health::SiteHealth,
@@ -85,6 +88,15 @@ pub struct PageTrial {
 struct Pending {
     page: String,
     is_new: bool,
+    /// Whether the instance's server is at one end of a broken path.
+    has_broken_path: bool,
+}
+
+impl Pending {
+    /// Whether a broken path may have caused this answer. An error of the old version still exempts the page.
+    fn excuses(&self, answer: Answer) -> bool {
+        self.has_broken_path && answer.is_failure() && (self.is_new || !answer.is_error())
+    }
 }
 
 /// The answers of both versions to one page.
@@ -94,6 +106,10 @@ struct Comparison {
     new: Series,
     /// Whether the page has nothing to protect, or cannot be requested.
     is_exempt: bool,
+    /// The server of a new instance, if it is at one end of a broken path.
+    broken_path: Option<Name>,
+    /// Whether the job's guard gets no evidence, because the web server avoids all new instances.
+    is_guard_bypassed: bool,
 }
 
 /// The answers of one version.
@@ -124,7 +140,7 @@ impl Comparison {
     }
 
     fn has_passed(&self) -> bool {
-        self.is_decided() || self.new.answers >= PASSING_ANSWERS
+        !self.is_guard_bypassed && (self.is_decided() || self.new.answers >= PASSING_ANSWERS)
     }
 
     /// Returns the new version's answer, if it has failed for long enough while the old one has not.
@@ -152,6 +168,7 @@ impl PageTrial {
         let sites = pages::sites(state, &|backend| leads_to(state, backend, job));
         let all = sites.iter().flat_map(|site| site.pages.iter().map(move |page| (site, page)));
         let (mut before, mut visits) = (std::mem::take(&mut self.pages), Vec::new());
+        let affected = affected_servers(state);
         self.pending.clear();
         for (site, page) in all.take(MAX_PAGES) {
             let (new, old): (Vec<_>, Vec<_>) =
@@ -164,17 +181,22 @@ impl PageTrial {
             let mut own = before.remove(&name).unwrap_or_else(fresh);
             // A web server that is down must not keep a job from being repaired.
             own.is_exempt |= site.proxies.is_empty() && !own.old.has_answered;
-            if new.iter().any(|(one, _)| serves(state, one)) {
+            let serving = Vec::from_iter(new.iter().filter(|(one, _)| serves(state, one)));
+            if !serving.is_empty() {
                 self.ready_since.get_or_insert(now);
             }
+            own.broken_path = serving.iter().find_map(|(one, _)| affected.get(&one.server)).cloned();
+            own.is_guard_bypassed =
+                job.guard().is_some() && !serving.is_empty() && serving.iter().all(|(_, at)| site.avoided.contains(*at.ip()));
             let compares = !own.old.has_answered || own.new.failing.is_some();
             let asked =
                 [(true, &new), (false, &old)].into_iter().filter(|(is_new, _)| !own.is_decided() && (*is_new || compares));
             for (is_new, instances) in asked {
                 let ready = instances.iter().filter(|(one, _)| serves(state, one)).take(MAX_INSTANCES);
-                for visit in ready.filter_map(|(_, at)| Some(site.proxies.first()?.visit(*at, &page.direct))) {
-                    visits.push(visit);
-                    self.pending.push(Pending { page: name.clone(), is_new });
+                for (one, at) in ready {
+                    let Some(proxy) = site.proxies.first() else { break };
+                    visits.push(proxy.visit(*at, &page.direct));
+                    self.pending.push(Pending { page: name.clone(), is_new, has_broken_path: affected.contains(&one.server) });
                 }
             }
             self.pages.insert(name, own);
@@ -187,7 +209,8 @@ impl PageTrial {
         for (name, own) in &mut self.pages {
             let of = |is_new: bool| -> Vec<Answer> {
                 let all = self.pending.iter().zip(answers).filter(|(visit, _)| visit.page == *name && visit.is_new == is_new);
-                all.map(|(_, answer)| *answer).filter(|answer| *answer != Answer::Unknown).collect()
+                let counted = all.filter(|(visit, answer)| !visit.excuses(**answer));
+                counted.map(|(_, answer)| *answer).filter(|answer| *answer != Answer::Unknown).collect()
             };
             let (old, new) = (of(false), of(true));
             if old.iter().chain(&new).any(|answer| *answer == Answer::Unsupported) {
@@ -199,6 +222,9 @@ impl PageTrial {
             }
             if let Some(answer) = new.iter().find(|answer| answer.is_failure()).or(new.first()) {
                 own.new.record(*answer, now);
+            } else if own.broken_path.is_some() {
+                // A path is reported some seconds after it has broken, so the earlier failures may be its effect too.
+                (own.new.failures, own.new.failing) = (0, None);
             }
         }
     }
@@ -208,10 +234,14 @@ impl PageTrial {
         if let Some((page, answer)) = self.pages.iter().find_map(|(page, own)| Some((page, own.regression(now)?))) {
             return TrialVerdict::Fail(format!("at {page}, the new version {answer}, unlike the previous one"));
         }
-        let open = self.pages.iter().find(|(_, own)| !own.has_passed()).map(|(page, own)| match own.new.failing {
-            Some((_, answer)) => format!("at {page}, the new version {answer}"),
-            None => format!("{page} could not be requested from the new version"),
-        });
+        let open =
+            self.pages.iter().find(|(_, own)| !own.has_passed()).map(|(page, own)| match (own.new.failing, &own.broken_path) {
+                (Some((_, answer)), _) => format!("at {page}, the new version {answer}"),
+                (None, Some(server)) => {
+                    format!("{page} could not be judged, because a network path of server {server} is broken")
+                }
+                (None, None) => format!("{page} could not be requested from the new version"),
+            });
         let Some(reason) = open.or(doubt) else { return TrialVerdict::Pass };
         let monitored = job.monitor_time().max(job.guard().map(|guard| guard.time).unwrap_or_default());
         if self.ready_since.is_some_and(|since| since.after(monitored).after(EVIDENCE_TIMEOUT) <= now) {

@@ -1,6 +1,7 @@
 //! Tests of the checks of sites: which pages are requested, what the answers mean, and what is replaced or rolled back.
 
 use super::{
+    network::paths::set_broken,
     proxy_instances::{put, run},
     simulation::{World, name, world},
 };
@@ -236,6 +237,43 @@ fn one_error_or_a_silent_agent_leaves_the_health_unknown() {
     let mut shop = Shop::new(1);
     shop.rounds(5, NOBODY, &|_| Answer::Unknown);
     assert_eq!(shop.health(), None);
+}
+
+/// Returns a shop with a second server, which runs nothing.
+fn with_second_server() -> Shop {
+    let mut shop = Shop::new(1);
+    shop.world.run("server s2 8G 4\ndrain s2\nlook");
+    shop
+}
+
+#[test]
+fn an_instance_is_not_replaced_for_its_silence_while_its_server_has_a_broken_path() {
+    let mut shop = with_second_server();
+    set_broken(&mut shop.world, "s1", &["s2"]);
+    assert_eq!(shop.rounds(10, WAITING, &|_| Answer::Silent), 0);
+    set_broken(&mut shop.world, "s1", &[]);
+    assert_eq!(shop.rounds(2, WAITING, &|_| Answer::Silent), 0);
+    assert_eq!(shop.rounds(1, WAITING, &|_| Answer::Silent), 1);
+}
+
+#[test]
+fn a_broken_path_neither_fails_nor_passes_a_new_version() {
+    let (mut world, mut trial) = (with_second_server().world, PageTrial::default());
+    world.run("upgrade web image=web:2\nlook\nlook\nlook\nlook");
+    set_broken(&mut world, "s1", &["s2"]);
+    let job = Arc::clone(&world.state.jobs["web"]);
+    let mut verdict_after = |time: &str| {
+        world.run(&format!("tick {time}"));
+        let visits = trial.visits(&world.state, &job, world.now);
+        assert_eq!(visits.len(), 2);
+        trial.record(&[Answer::Silent; 2], world.now);
+        trial.verdict(&job, None, world.now)
+    };
+    for _ in 0..10 {
+        assert_eq!(verdict_after("10s"), TrialVerdict::Wait);
+    }
+    let verdict = verdict_after("60s");
+    assert!(matches!(&verdict, TrialVerdict::Fail(text) if text.ends_with("path of server s1 is broken")), "{verdict:?}");
 }
 
 #[test]

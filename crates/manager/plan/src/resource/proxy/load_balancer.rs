@@ -2,7 +2,7 @@
 //! servers, or a port that the kernel forwards.
 
 use super::{
-    backends::{Resolver, is_container_address},
+    backends::{Resolver, avoided::Avoided, is_container_address},
     certificates, instances, vip,
 };
 use crate::resource::{Expansion, managed_container};
@@ -66,7 +66,8 @@ pub fn expand(resolver: &Resolver<'_>, record: &Record, spec: &Lb) -> Expansion 
     let Some(image) = &spec.image else {
         return Expansion { forward: Some(forward(state, spec, &resolver.pool(&spec.backends))), ..out };
     };
-    let dir = config_dir(state, spec, certificates::https(state, spec.frontend()), &resolver.proxy_pool(&spec.backends));
+    let pool = Avoided::of(state, record).filter(resolver.proxy_pool(&spec.backends));
+    let dir = config_dir(state, spec, certificates::https(state, spec.frontend()), &pool);
     out.checked = dir.contents();
     let health = Some(HealthCheck::new(Probe::Tcp(STATISTICS_PORT)));
     let main = ContainerTemplate {

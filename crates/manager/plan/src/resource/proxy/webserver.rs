@@ -1,7 +1,10 @@
 //! Expands a web server into an Nginx container on each of its servers. Configuration changes are applied without restarting the
 //! containers.
 
-use super::{backends::Resolver, certificates, instances, vip};
+use super::{
+    backends::{Resolver, avoided::Avoided},
+    certificates, instances, vip,
+};
 use crate::resource::{Expansion, managed_container};
 use api::{
     ClusterState, Name, Result,
@@ -26,7 +29,7 @@ pub fn admit(state: &ClusterState, name: &Name, mut spec: Webserver, floating_be
 
 /// Expands a web server into its Nginx containers, plus keepalived containers if it has a floating IP.
 pub fn expand(resolver: &Resolver<'_>, record: &Record, spec: &Webserver) -> Expansion {
-    let dir = nginx(resolver, spec).config_dir();
+    let dir = nginx(resolver, spec, &Avoided::of(resolver.cluster_state(), record)).config_dir();
     let floating = spec.vip.as_ref().map(|floating| vip::expand(resolver.cluster_state(), record, floating));
     let mut out = Expansion { checked: dir.contents(), ..floating.unwrap_or_default() };
     let identity = spec.sites.values().any(|site| site.require_sign_in);
@@ -44,14 +47,15 @@ pub fn expand(resolver: &Resolver<'_>, record: &Record, spec: &Webserver) -> Exp
     out
 }
 
-fn nginx<'a, 's: 'a>(resolver: &Resolver<'s>, spec: &'a Webserver) -> Nginx<'a> {
+fn nginx<'a, 's: 'a>(resolver: &Resolver<'s>, spec: &'a Webserver, avoided: &Avoided) -> Nginx<'a> {
+    let pool = |backend: &Backend| avoided.filter(resolver.site_pool(backend));
     let route = |(path, to)| match to {
         Destination::Backend(backend) => {
-            (path, Route::from_backend(&backend, resolver.site_pool(&backend), resolver.follows_instances(&backend)))
+            (path, Route::from_backend(&backend, pool(&backend), resolver.follows_instances(&backend)))
         }
         Destination::Redirect(url) => (path, Route::Redirect(url)),
     };
-    let resolve = |backend: &Backend| (resolver.site_pool(backend), resolver.follows_instances(backend));
+    let resolve = |backend: &Backend| (pool(backend), resolver.follows_instances(backend));
     let host = |(name, site): (&'a String, &'a Site)| Host {
         name,
         https: certificates::https(resolver.cluster_state(), site.frontend(name)),
@@ -75,7 +79,7 @@ mod tests {
             "a.example": {"paths": paths, "allow_http": true, "tls": {"certificate": "c"}},
         }});
         let (state, spec) = (ClusterState::default(), api::json::from_value(spec).unwrap());
-        let text = nginx(&Resolver::new(&state), &spec).sites();
+        let text = nginx(&Resolver::new(&state), &spec, &Avoided::default()).sites();
         for (part, count) in
             [("location = /a ", 1), ("location /a/ ", 1), ("/b$is_args$args;", 1), ("name ~^;", 1), ("return 308", 0)]
         {
@@ -91,7 +95,7 @@ mod tests {
         }});
         let (state, spec) = (ClusterState::default(), api::json::from_value(spec).unwrap());
         let resolver = Resolver::new(&state);
-        insta::assert_snapshot!(nginx(&resolver, &spec).sites());
+        insta::assert_snapshot!(nginx(&resolver, &spec, &Avoided::default()).sites());
         let all =
             ["web:1", "db.internal:2", "a.b.example:3"].map(|text| resolver.members(&text.parse().unwrap()).remove(0).target);
         assert_eq!(all, ["web.internal:1", "db.internal:2", "a.b.example:3"]);

@@ -4,7 +4,7 @@ pub mod kept_addresses;
 mod mesh;
 mod names_on_demand;
 pub mod path_check;
-mod paths;
+pub mod paths;
 mod policies;
 mod stack_names;
 mod subsets;

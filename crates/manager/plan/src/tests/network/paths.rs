@@ -1,6 +1,7 @@
 //! Tests of what follows from the agents' observations of the network: problems of paths, and the choice of subnets.
 
 use crate::{
+    Expander,
     network::paths::{problems, test_results},
     resource::network::subnets,
     tests::{
@@ -9,8 +10,10 @@ use crate::{
     },
 };
 use api::{
+    assignment::ProjectedText,
     cluster::server::Liveness,
     network::paths::{Fault, TestedPath, Transport},
+    report::{Report, SectionReport},
 };
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -36,6 +39,14 @@ fn path(peer: &str, fault: Option<Fault>) -> TestedPath {
 fn report_broken(world: &mut World, server: &str, peers: &[&str], fault: Fault) {
     let broken = Vec::from_iter(peers.iter().map(|peer| path(peer, Some(fault))));
     observe(world, server, json!({"broken": broken}));
+}
+
+/// Replaces the broken paths in a server's report, and keeps its instances. The next step of the world removes them again.
+pub fn set_broken(world: &mut World, server: &str, peers: &[&str]) {
+    let broken = Vec::from_iter(peers.iter().map(|peer| path(peer, Some(Fault::Loss))));
+    let mut report = Report::clone(&world.state.reports[server]);
+    report.sections.insert("networks".to_owned(), SectionReport { applied: 1, observed: json!({"broken": broken}) });
+    world.state.record_report(Arc::new(report));
 }
 
 fn sentences(world: &World) -> Vec<String> {
@@ -72,6 +83,39 @@ fn a_new_server_does_not_fail_its_test_because_of_a_broken_peer() {
         rows.iter().filter(|row| row.broken.is_some()).count()
     };
     assert_eq!([failed(None), failed(Some(Fault::Blocked))], [0, 2]);
+}
+
+/// Returns the servers of the instances of `web` that are in the files of a proxy.
+fn served(world: &mut World, expander: &mut Expander) -> Vec<String> {
+    expander.update(&mut world.state);
+    let is_listed = |address: String| {
+        world.state.rendered.values().any(|file| {
+            let (ProjectedText::Plain(text) | ProjectedText::Sealed(text)) = &file.text;
+            text.contains(&address)
+        })
+    };
+    let listed = world.plan("web").placements.iter().filter(|one| is_listed(one.address.to_string()));
+    let mut servers = Vec::from_iter(listed.map(|one| one.server.to_string()));
+    servers.sort();
+    servers
+}
+
+#[test]
+fn a_proxy_keeps_the_instances_that_all_its_servers_reach_or_else_all() {
+    let sites = json!({"a.example": {"backend": "job:web:80"}});
+    for (kind, spec) in [
+        ("webserver", json!({"server": "s1", "servers": ["s1", "s2"], "image": {"name": "nginx"}, "sites": sites})),
+        ("lb", json!({"servers": ["s1", "s2"], "port": 80, "image": {"name": "haproxy"}, "backends": ["job:web:80"]})),
+    ] {
+        let world = &mut world("server s1 8G 4\nserver s2 8G 4\nserver s3 8G 4\njob web 3\nsettle");
+        put(world, kind, "front", spec).unwrap();
+        let expander = &mut Expander::default();
+        assert_eq!(served(world, expander), ["s1", "s2", "s3"], "{kind}");
+        for (peers, expected) in [("s3", "s1 s2"), ("s1", "s3"), ("s1 s3", "s1 s2 s3"), ("s3", "s1 s2"), ("", "s1 s2 s3")] {
+            set_broken(world, "s2", &Vec::from_iter(peers.split_whitespace()));
+            assert_eq!(served(world, expander).join(" "), expected, "{kind} without a path to {peers}");
+        }
+    }
 }
 
 #[test]

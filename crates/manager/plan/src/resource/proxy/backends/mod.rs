@@ -2,6 +2,7 @@
 //! that they can keep connections open and need not wait for a DNS cache to expire.
 
 pub(crate) mod autoscaled;
+pub(crate) mod avoided;
 pub(crate) mod guarded;
 pub(crate) mod missing;
 mod registered;
