@@ -240,9 +240,9 @@ pub struct UpArgs {
     /// Name of the cluster
     #[arg(long, default_value = "home")]
     pub cluster: Name,
-    /// Address range for all containers in the cluster
-    #[arg(long, default_value = "10.0.0.0/16", value_name = "CIDR")]
-    pub range: String,
+    /// Address range for all containers in the cluster (default: 10.0.0.0/16, or another /16 if this machine has a route there)
+    #[arg(long, value_name = "CIDR")]
+    pub range: Option<String>,
     /// Prefix length of the subnet that each server gets from --range
     #[arg(long, default_value_t = 24, value_name = "BITS")]
     pub prefix: u8,

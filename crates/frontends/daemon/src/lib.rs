@@ -56,8 +56,8 @@ pub struct Up {
     pub name: Option<Name>,
     /// The name of the cluster.
     pub cluster: Name,
-    /// The address range for all containers in the cluster, in CIDR notation.
-    pub range: String,
+    /// The address range for all containers in the cluster, in CIDR notation. If absent, a free one is chosen.
+    pub range: Option<String>,
     /// The prefix length of the subnet that each server gets from `range`.
     pub prefix: u8,
     /// The cluster's DNS domain.

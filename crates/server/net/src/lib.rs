@@ -33,7 +33,7 @@ pub use error::Error;
 pub use firewall::rules::{Ruleset, render_changes, render_whole};
 pub use pods::interfaces::host_link;
 pub use ports::ServerPorts;
-pub use probe::connected_subnets;
+pub use probe::{connected_subnets, host_routes};
 
 use base::sync::IgnorePoison as _;
 use bgp::bird::Bird;

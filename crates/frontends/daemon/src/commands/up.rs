@@ -2,6 +2,7 @@
 
 use crate::{
     Up,
+    commands::container_range,
     config::{self, Config},
     machine,
     member::files::Files,
@@ -113,22 +114,8 @@ fn create_cluster(request: &Up) -> Result<Config> {
     Ok(config)
 }
 
-/// Fails if this machine's address is inside the range for containers, because containers could then get other machines'
-/// addresses. Many clouds' private networks use the same range as Roost's default.
-fn require_outside_range(range: ipnet::Ipv4Net, address: IpAddr) -> Result<()> {
-    if !ipnet::IpNet::V4(range).contains(&address) {
-        return Ok(());
-    }
-    let other = if range.addr().octets()[0] == 10 { "172.20.0.0/16" } else { "10.0.0.0/16" };
-    let error = Error::usage(format!("this machine's address {address} is in {range}, the range for containers"));
-    Err(error.hint(format!("choose a range that your network does not use, for example --range {other}")))
-}
-
 fn initial_specs(request: &Up, name: &Name, address: IpAddr) -> Result<(ClusterSpec, ServerSpec)> {
-    let range: ipnet::Ipv4Net = request
-        .range
-        .parse()
-        .map_err(|_| Error::usage(format!("{:?} is not a range of addresses: write one as 10.0.0.0/16", request.range)))?;
+    let range = container_range::choose(request.range.as_deref(), address)?;
     if range.prefix_len() >= request.prefix || request.prefix > 29 {
         return Err(Error::usage(format!(
             "servers cannot get a /{} each out of {range}: use a prefix of {} to 29",
@@ -136,8 +123,6 @@ fn initial_specs(request: &Up, name: &Name, address: IpAddr) -> Result<(ClusterS
             range.prefix_len() + 1
         )));
     }
-    api::resource::network::reserved_range_error(range).map_or(Ok(()), |why| Err(Error::usage(why)))?;
-    require_outside_range(range, address)?;
     if request.domain.is_empty() || request.domain.split('.').any(|label| Name::parse("domain", label).is_err()) {
         return Err(Error::usage(format!("{:?} is not a domain: use labels of a-z, 0-9 and -, as in internal", request.domain)));
     }

@@ -1,9 +1,13 @@
-//! Reports the routes that the server has apart from Roost's, so that the manager chooses subnets outside them.
+//! Reports the routes that the server has apart from Roost's, so that the manager chooses subnets outside them. A route
+//! into the containers' range is a problem of the server, however it has joined.
 
 use crate::engine::context::AgentContext;
 use base::supervise::Scope;
 use ipnet::Ipv4Net;
-use model::network::paths::{HostRoutes, SUBNET_POOLS};
+use model::{
+    network::paths::{HostRoutes, SUBNET_POOLS},
+    problem::{Problem, ProblemCode},
+};
 use std::sync::Arc;
 
 /// A route with a shorter prefix is a part of a default route, as in the two halves that OpenVPN adds.
@@ -15,11 +19,21 @@ const WIDE_PREFIX_LEN: u8 = 16;
 /// Reads the routes from the kernel, puts them into the report, and returns them.
 pub async fn refresh(ctx: &AgentContext) -> Result<HostRoutes, String> {
     let reach = Arc::clone(&ctx.drivers.reach);
-    let routes = Scope::blocking(move || reach.host_routes().map(|all| in_pools(&all))).await?.map_err(|error| error.message)?;
+    let range = ctx.lock().assignment.as_ref().map(|assignment| assignment.network.range);
+    let read = move || reach.host_routes().map(|all| (in_pools(&all), range.and_then(|range| conflict(&all, range))));
+    let (routes, problem) = Scope::blocking(read).await?.map_err(|error| error.message)?;
+    ctx.set_problem("routes", problem);
     if std::mem::replace(&mut ctx.lock().surroundings.routes, routes.clone()) != routes {
         ctx.dirty.wake();
     }
     Ok(routes)
+}
+
+/// Describes the first route that lies in the containers' range. A wider route is harmless, because Roost's own are preferred.
+fn conflict(all: &[Ipv4Net], range: Ipv4Net) -> Option<Problem> {
+    let route = all.iter().find(|route| range.contains(*route))?;
+    let text = format!("the route to {route} overlaps the containers' range {range}: remove it or renumber that network");
+    Some(Problem::new(ProblemCode::NetworkDegraded).with_detail(text))
 }
 
 /// Returns the ranges that cover the routes which an automatic subnet could overlap.
@@ -40,6 +54,13 @@ mod tests {
 
     fn net(text: &str) -> Ipv4Net {
         text.parse().unwrap()
+    }
+
+    #[test]
+    fn only_a_route_inside_the_range_is_a_conflict() {
+        let (range, all) = (net("10.0.0.0/16"), ["10.0.0.0/8", "10.1.0.0/24", "10.0.3.0/24"].map(net));
+        assert_eq!(conflict(&all[..2], range), None);
+        assert!(conflict(&all, range).unwrap().to_string().contains("the route to 10.0.3.0/24 overlaps"));
     }
 
     #[test]

@@ -6,11 +6,11 @@ mod pings;
 mod routes;
 
 pub use arp::connected_subnets;
+pub use routes::host_routes;
 
 use crate::{
     KernelNetwork,
     error::{Error, Result},
-    kernel::netlink::Netlink,
     pods::namespace,
 };
 use driver::network::{Pings, Replies};
@@ -57,8 +57,7 @@ impl driver::Reach for KernelNetwork {
     }
 
     fn host_routes(&self) -> driver::Result<HostRoutes> {
-        // On the shared socket, the start of a pod would wait for a long list of routes.
-        Ok(routes::of_host(&Netlink::open()?)?)
+        Ok(host_routes()?)
     }
 
     fn tcp_socket(&self, pod: InstanceId) -> driver::Result<Option<OwnedFd>> {

@@ -10,7 +10,9 @@ use rtnetlink::packet_route::{
 use std::collections::BTreeSet;
 
 /// Returns the destinations of other programs' IPv4 routes. It reads all tables, because many VPNs have one of their own.
-pub fn of_host(netlink: &Netlink) -> Result<Vec<Ipv4Net>> {
+pub fn host_routes() -> Result<Vec<Ipv4Net>> {
+    // On the driver's shared socket, the start of a pod would wait for a long list of routes.
+    let netlink = Netlink::open()?;
     let is_ours = |name: &str| [BRIDGE, TUNNEL, WIREGUARD_INTERFACE].contains(&name) || parse_network_number(name).is_some();
     let ours: BTreeSet<u32> = netlink.links()?.iter().filter(|link| is_ours(&link.name)).map(|link| link.index).collect();
     let mut ask = RouteMessage::default();

@@ -57,13 +57,18 @@ impl Facts {
         wire::identity::fingerprint(&self.all("certificate").join("\n")).is_ok_and(|key| key == server.key_fingerprint)
     }
 
-    /// Returns the machine's IPv4 routes with their interfaces. The kernel prints addresses in host byte order, which is
-    /// little-endian on all supported machines.
+    /// Returns the machine's IPv4 routes with their interfaces. Those of the main table come from the kernel, which prints
+    /// addresses in host byte order. That is little-endian on all supported machines. The others are in CIDR notation.
     pub fn routes(&self) -> impl Iterator<Item = (&str, Ipv4Net)> {
         let address = |hex: &str| u32::from_str_radix(hex, 16).ok().map(|number| Ipv4Addr::from(number.to_le_bytes()));
         self.all("route").into_iter().filter_map(move |line| {
             let mut words = line.split(' ');
-            Some((words.next()?, Ipv4Net::with_netmask(address(words.next()?)?, address(words.next()?)?).ok()?))
+            let (interface, to) = (words.next()?, words.next()?);
+            let route = match words.next() {
+                Some(mask) => Ipv4Net::with_netmask(address(to)?, address(mask)?).ok()?,
+                None => to.parse().ok()?,
+            };
+            Some((interface, route))
         })
     }
 }

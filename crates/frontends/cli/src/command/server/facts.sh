@@ -34,6 +34,9 @@ done
 cat /proc/net/tcp /proc/net/tcp6 | awk '$4 == "0A" { sub(/.*:/, "", $2); print $2 }' | facts tcp
 cat /proc/net/udp /proc/net/udp6 | awk '$4 == "07" { sub(/.*:/, "", $2); print $2 }' | facts udp
 awk 'NR > 1 { print $1, $2, $8 }' /proc/net/route | facts route
+# /proc has only the main table, and many VPNs have one of their own.
+ip -4 route show table all |
+    awk '/^[0-9].* table / { for (i = 2; i < NF; i++) if ($i == "dev") print $(i + 1), $1 (index($1, "/") ? "" : "/32") }' | facts route
 grep -q '^ENABLED=yes' /etc/ufw/ufw.conf && fact firewall ufw
 [ -d /run/firewalld ] && fact firewall firewalld
 [ -d /sys/class/net/docker0 ] && fact firewall Docker

@@ -255,6 +255,7 @@ mod tests {
             ("clock 1031", "by 31 s"),
             ("udp 12B5", "4789/udp"),
             ("route lxcbr0 0003000A 00FFFFFF", "10.0.3.0/24 on lxcbr0"),
+            ("route vpn0 10.0.9.0/24", "10.0.9.0/24 on vpn0"),
             ("sha256 old;version 1.0", "by other means"),
             ("member ", "another server"),
         ] {

@@ -22,21 +22,30 @@ const PAUSE: Duration = Duration::from_secs(5);
 const SHORT_PAUSE: Duration = Duration::from_secs(2);
 /// The most failed paths that are tested in every round, and so the most that are reported and avoided.
 const MAX_FAILED: usize = 32;
+/// The server's routes are read in one of this many rounds, because their number grows with the cluster.
+const ROUNDS_PER_ROUTE_READ: u16 = 60;
 
-/// Reads the server's routes once, and then tests paths until shutdown.
+/// Tests paths and reads the server's routes until shutdown.
 pub async fn run(ctx: Arc<AgentContext>) -> Result<(), String> {
-    if let Err(error) = host_routes::refresh(&ctx).await {
-        tracing::warn!(error, "cannot read the server's routes");
-    }
+    read_routes(&ctx).await;
     let (mut failed, mut round): (Vec<Path>, u16) = (Vec::new(), 0);
     loop {
         sleep(if failed.is_empty() { PAUSE } else { SHORT_PAUSE }).await;
         let Some(assignment) = applied_assignment(&ctx) else { continue };
+        if round.is_multiple_of(ROUNDS_PER_ROUTE_READ) {
+            read_routes(&ctx).await;
+        }
         let mut paths = select::paths(&assignment, usize::from(round), &failed);
         measure::test(&ctx.drivers.reach, &assignment, &mut paths).await;
         failed = paths.into_iter().filter(|path| path.failures > 0).take(MAX_FAILED).collect();
         record(&ctx, &failed);
         round = round.wrapping_add(1);
+    }
+}
+
+async fn read_routes(ctx: &AgentContext) {
+    if let Err(error) = host_routes::refresh(ctx).await {
+        tracing::warn!(error, "cannot read the server's routes");
     }
 }
 
