@@ -1,10 +1,11 @@
 //! Tests `server add`, `server check` and `server delete` against a real sshd, taking one machine through its whole lifecycle.
 
 use crate::{
-    WINDOW, assert_printed, cloud_init,
+    LONG_TIMEOUT, WINDOW, assert_printed, cloud_init,
     fixture::{Fixture, PASSWORD, debian_package},
     words,
 };
+use lab::OUTSIDE;
 use std::{fs, net::TcpListener};
 
 const ADD: &str = "add s2 asked@box -y --sudo-password-stdin --label disk=ssd";
@@ -52,6 +53,26 @@ fn a_machine_without_etcd_is_added_as_a_manager_and_deleted() {
     fixture.lab.ok(&words("server demote s2"));
     fixture.server("delete s2 -y").run().assert_code(0);
     assert_eq!(fixture.sh("find /usr/lib /usr/local -maxdepth 2 -name roost; ls -A /var/lib/roost"), "");
+}
+
+#[test]
+#[ignore = "long: installs Roost over SSH, and waits for the test of its network"]
+fn adding_a_machine_fails_while_the_tunnel_is_blocked() {
+    let fixture = Fixture::new();
+    let add = || fixture.server("add s2 root@box -y").timeout(LONG_TIMEOUT).run();
+    let on_switch = |rules: &str| fixture.lab.exec_on(OUTSIDE, &["nft", rules]).run().assert_code(0);
+    on_switch(
+        "add table bridge provider; add chain bridge provider pass { type filter hook forward priority 0; }; \
+         add rule bridge provider pass udp dport 4789 drop",
+    );
+    let out = add().assert_code(1);
+    assert_printed(&out, &["s2 has joined, but", "UDP port 4789"]);
+    assert!(!out.stderr.contains("s2 is up") && !out.stdout.contains("s2 is up"), "{out}");
+
+    on_switch("delete table bridge provider");
+    let out = add().assert_code(0);
+    assert_printed(&out, &["s2 is up"]);
+    assert!(!out.stderr.contains("cannot test the network"), "{out}");
 }
 
 fn check_logins(fixture: &Fixture) {
