@@ -27,7 +27,7 @@ mod trash;
 mod volumes;
 
 pub use backup::{BackupWorker, StartBackupWorker};
-pub use disk::release_reserve_if_full;
+pub use disk::{release_reserve_if_full, write_probes::WriteTests};
 pub use engine::runtime_events::{ChangedReceiver, change_channel};
 pub use files::archive::worker as cp_worker;
 pub use files::projected_writer::mount_projected_tmpfs;
@@ -119,6 +119,8 @@ pub struct Drivers {
     pub names: Arc<dyn Fn(&Assignment) + Send + Sync>,
     /// The names that the DNS server needs while the name table is partial. Without a DNS server, use the default.
     pub name_demand: Arc<driver::NameDemand>,
+    /// The directories that the agent tests by writing.
+    pub write_tests: WriteTests,
 }
 
 /// An error that prevents the agent from running.

@@ -121,5 +121,7 @@ fn drivers(server: &Server, mut image: &[u8], runtime: HollowRuntime, network: &
         backup_worker: |_| Err(Error::failed("a hollow server makes no backups")),
         names: Arc::new(|_| {}),
         name_demand: Arc::default(),
+        // All agents share one disk and one pool of threads, so their tests would delay each other and seem to hang.
+        write_tests: agent::WriteTests::Off,
     })
 }

@@ -232,6 +232,7 @@ pub fn run() -> Result<()> {
             builder,
             names,
             name_demand,
+            write_tests: agent::WriteTests::All,
             backup_worker: agent::BackupWorker::spawn,
         };
         let ended = agent::run(options, drivers, receiver, scope).await;

@@ -32,6 +32,7 @@ pub(super) fn link(inputs: &Inputs<'_>, found: &mut Detection) {
     for key in found.symptoms.keys().filter(|key| is_fault(inputs, key)) {
         graph.faults.entry(key.object.clone()).or_insert_with(|| key.clone());
     }
+    graph.faults.extend(found.symptoms.keys().filter(|key| is_host_directory(key)).map(|key| (key.object.clone(), key.clone())));
     let mut of_servers = BTreeSet::new();
     for (key, symptom) in found.symptoms.iter_mut().filter(|(key, _)| can_follow(key)) {
         if symptom.root.as_ref().is_some_and(|root| root.condition != Condition::ServerLost) {
@@ -60,10 +61,15 @@ fn is_fault(inputs: &Inputs<'_>, key: &AlertKey) -> bool {
     }
 }
 
+/// Whether a workload cannot write to a host directory. That explains its other problems, and follows from none.
+fn is_host_directory(key: &AlertKey) -> bool {
+    key.condition == Condition::DiskFailing && matches!(key.object.kind, ObjectKind::Job | ObjectKind::Container)
+}
+
 /// Whether the repair of a dependency could end a problem.
-const fn can_follow(key: &AlertKey) -> bool {
+fn can_follow(key: &AlertKey) -> bool {
     use Condition::{CertificateExpiring, DiskFull, QuotaNearlyUsed, RunFailed, ServerLost};
-    !matches!(key.condition, ServerLost | RunFailed | DiskFull | CertificateExpiring | QuotaNearlyUsed)
+    !matches!(key.condition, ServerLost | RunFailed | DiskFull | CertificateExpiring | QuotaNearlyUsed) && !is_host_directory(key)
 }
 
 fn server(name: &Name) -> ObjectRef {

@@ -1,7 +1,10 @@
-//! Detects disks, volumes, shares and pools that cannot be written.
+//! Detects disks, volumes, host directories, shares and pools that cannot be written.
 
 use super::{AlertKey, Detection, Inputs, Symptom};
-use crate::storage::{shared, volume::is_shared};
+use crate::{
+    diagnosis::{unwritable_directories, unwritable_directory},
+    storage::{shared, volume::is_shared},
+};
 use api::{
     Name,
     alert::Condition,
@@ -22,6 +25,7 @@ pub(super) fn detect(inputs: &Inputs<'_>, found: &mut Detection) {
             None => found.symptoms.extend(report.coded_problems.iter().filter_map(volume)),
         }
     }
+    directories(inputs, found);
     found.symptoms.extend(shared::sources(state).filter_map(|(record, _)| storage(inputs, record)));
     for key in inputs.firing.iter().filter(|key| key.condition == Condition::DiskFailing) {
         let server = state.servers.get(key.object.name.as_str()).filter(|_| key.object.kind == ObjectKind::Server);
@@ -50,11 +54,27 @@ fn disk(inputs: &Inputs<'_>, report: &Report, problem: &Problem, found: &mut Det
 }
 
 fn volume(problem: &Problem) -> Option<(AlertKey, Symptom)> {
-    let object = problem.object.as_ref().filter(|_| problem.code == ProblemCode::VolumeUnwritable)?;
+    let object =
+        problem.object.as_ref().filter(|one| one.kind == ObjectKind::Volume && problem.code == ProblemCode::VolumeUnwritable)?;
     let name = &object.name;
     let symptom =
         Symptom::new(format!("volume {name} cannot be written"), problem.to_string(), format!("roost volume show {name}"));
     Some((AlertKey::new(Condition::DiskFailing, object.clone()), symptom))
+}
+
+/// Describes each workload that cannot write to a host directory. The server's other workloads are not affected.
+fn directories(inputs: &Inputs<'_>, found: &mut Detection) {
+    let state = inputs.state;
+    if state.reports.values().all(|report| unwritable_directories(report).next().is_none()) {
+        return;
+    }
+    let jobs = state.jobs.keys().map(|name| (ObjectKind::Job, name));
+    for (kind, name) in jobs.chain(state.containers.keys().map(|name| (ObjectKind::Container, name))) {
+        let Some(problem) = unwritable_directory(state, name, None) else { continue };
+        let summary = format!("the data of {name} cannot be written");
+        let symptom = Symptom::new(summary, problem.to_string(), format!("roost why {name}"));
+        found.symptoms.insert(AlertKey::new(Condition::DiskFailing, ObjectRef::new(kind, name)), symptom);
+    }
 }
 
 /// Describes a share or pool that is down, or to which a test write has failed.

@@ -13,5 +13,5 @@ pub use causes::{problem_of, undone_work};
 pub use instance::{Finding, of_container, of_instance, of_instances};
 pub(crate) use job::failed_run;
 pub use job::{of_job, of_job_sampling, of_job_visiting, slot_counts};
-pub(crate) use writes::unwritable_data;
 pub use writes::unwritable_volume;
+pub(crate) use writes::{unwritable_data, unwritable_directories, unwritable_directory};

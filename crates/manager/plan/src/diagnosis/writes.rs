@@ -6,6 +6,8 @@ use api::{
     object::{ObjectKind, ObjectRef},
     plan::Wanted,
     problem::{Problem, ProblemCode},
+    report::Report,
+    spec::PodTemplate,
 };
 use std::collections::BTreeSet;
 
@@ -21,13 +23,39 @@ pub fn unwritable_volume(state: &ClusterState, volume: &str, server: &Name) -> O
     Some(problem.with_fact("fault", disk.description()).with_object(object).with_cause(Some(disk.clone())))
 }
 
-/// Returns the problem of a volume that a workload, or one of its slots, uses and cannot write.
+/// Returns the problems of the host directories that a server cannot write. Their fact `volume` is the path.
+pub(crate) fn unwritable_directories(report: &Report) -> impl Iterator<Item = &Problem> {
+    report.coded_problems.iter().filter(|problem| {
+        problem.code == ProblemCode::VolumeUnwritable && problem.object.as_ref().is_some_and(|one| one.kind == ObjectKind::Server)
+    })
+}
+
+/// Returns the problem of a host directory that a workload, or one of its slots, mounts writable and cannot write.
+pub(crate) fn unwritable_directory(state: &ClusterState, workload: &Name, slot: Option<u32>) -> Option<Problem> {
+    let mounts = template(state, workload)?.containers.iter().flat_map(|container| &container.mounts);
+    let mut written = mounts.filter(|mount| mount.is_host_path() && !mount.read_only);
+    written.find_map(|mount| {
+        let alive = servers(state, workload, slot).into_iter().filter(|server| state.liveness(server) == Liveness::Alive);
+        let mut problems = alive.filter_map(|server| state.reports.get(server)).flat_map(|report| unwritable_directories(report));
+        problems.find(|problem| problem.facts.get("volume") == Some(&mount.source)).cloned()
+    })
+}
+
+/// Returns the problem of a volume or host directory that a workload, or one of its slots, uses and cannot write.
 pub(crate) fn unwritable_data(state: &ClusterState, workload: &Name, slot: Option<u32>) -> Option<Problem> {
-    let job = state.jobs.get(workload).map(|job| &job.template);
-    let template = job.or_else(|| state.containers.get(workload).map(|container| &container.template))?;
-    let running = state.placements_named(workload).map(|(_, one)| one).filter(|one| one.wanted == Wanted::Run);
-    let servers: BTreeSet<&Name> =
-        running.filter(|one| slot.is_none_or(|slot| slot == one.slot)).map(|one| &one.server).collect();
+    let (template, servers) = (template(state, workload)?, servers(state, workload, slot));
     let mut volumes = crate::storage::volume::local(state, template);
-    volumes.find_map(|volume| servers.iter().find_map(|server| unwritable_volume(state, volume, server)))
+    let volume = volumes.find_map(|volume| servers.iter().find_map(|server| unwritable_volume(state, volume, server)));
+    volume.or_else(|| unwritable_directory(state, workload, slot))
+}
+
+fn template<'a>(state: &'a ClusterState, workload: &Name) -> Option<&'a PodTemplate> {
+    let job = state.jobs.get(workload).map(|job| &*job.template);
+    job.or_else(|| state.containers.get(workload).map(|container| &*container.template))
+}
+
+/// Returns the servers on which a workload, or one of its slots, is meant to run.
+fn servers<'a>(state: &'a ClusterState, workload: &Name, slot: Option<u32>) -> BTreeSet<&'a Name> {
+    let running = state.placements_named(workload).map(|(_, one)| one).filter(|one| one.wanted == Wanted::Run);
+    running.filter(|one| slot.is_none_or(|slot| slot == one.slot)).map(|one| &one.server).collect()
 }

@@ -59,3 +59,19 @@ fn a_fault_of_the_databases_server_explains_a_client_on_another_server() {
     let titles = Vec::from_iter(incidents(&world, &observed).into_iter().map(|incident| incident.summary));
     assert_eq!(titles, ["job web keeps failing, because the disk of s2 is full"]);
 }
+
+#[test]
+fn a_host_directory_concerns_only_the_workloads_that_mount_it_on_that_server() {
+    let mut world = world(
+        "server s1 8G 4\nserver s2 8G 4\njob web 1 on=s1 volume=/srv\njob far 1 on=s2 volume=/srv\njob other 1 on=s1\nsettle",
+    );
+    let mut own = Report::clone(&world.state.reports["s1"]);
+    let problem = Problem::new(ProblemCode::VolumeUnwritable).with_fact("volume", "/srv").with_fact("server", "s1");
+    own.add_problem(problem.with_fact("fault", "the file system is read-only"));
+    world.state.record_report(Arc::new(own));
+    let all = incidents(&world, &Observations::default());
+    let [one] = &all[..] else { panic!("{all:#?}") };
+    assert!(one.condition == Condition::DiskFailing && one.concerns("web"), "{one:#?}");
+    let has_problem = |job: &str| crate::diagnosis::undone_work(&world.state, &job.parse().unwrap(), world.now).is_some();
+    assert_eq!(["web", "far", "other"].map(has_problem), [true, false, false]);
+}

@@ -2,6 +2,7 @@
 //! the logs of removed instances, and retries writes that failed on a full disk once there is free space again.
 
 mod accounting;
+mod host_directory;
 mod reserve;
 mod retained_logs;
 pub mod usage;

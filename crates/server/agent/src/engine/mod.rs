@@ -190,8 +190,7 @@ impl Engine {
         scope.component("observer", observe::run(ctx(), changed));
         resource_usage::start(&self.0);
         scope.component("disk", disk::run(ctx()));
-        scope.component("disk tests", disk::write_probes::watch_state_disk(ctx()));
-        scope.component("volume tests", disk::write_probes::watch_volumes(ctx()));
+        disk::write_probes::start(&self.0);
         scope.component("checks", service_probe::run(ctx()));
         let engine = self.clone();
         scope.job(async move {

@@ -73,7 +73,7 @@ pub struct State {
     pub unwritten: bool,
     /// Whether the latest test write to the state directory has not finished in time.
     pub disk_hangs: bool,
-    /// The problems of the volumes whose latest test write has failed.
+    /// The problems of the volumes and host directories whose latest test write has failed.
     pub unwritable_volumes: Vec<Problem>,
     /// The server's latest measured resource usage.
     pub usage: ServerUsage,

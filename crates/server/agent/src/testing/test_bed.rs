@@ -111,6 +111,7 @@ impl TestBed {
             builder: self.builder.clone(),
             backup_worker: |_| Err(model::Error::failed("the test bed has no backup worker")),
             name_demand: Arc::default(),
+            write_tests: crate::WriteTests::OwnData,
             names: Arc::new(move |assignment| names.lock().unwrap().push(Arc::clone(&assignment.names))),
         }
     }

@@ -140,6 +140,7 @@ impl Fakes {
             backup_worker: backup_worker::start,
             names: Arc::new(move |assignment| drop(names.send_replace(Arc::clone(&assignment.names)))),
             name_demand: Arc::default(),
+            write_tests: agent::WriteTests::OwnData,
         }
     }
 }
