@@ -3,7 +3,11 @@
 //!
 //! *Invariant:* waits and rollouts do not read these results, because the fault may lie outside the workload.
 
-use super::{due_work, instance::of_instances, writes::unwritable_volume};
+use super::{
+    due_work,
+    instance::of_instances,
+    writes::{unwritable_mount, unwritable_volume},
+};
 use crate::storage::volume;
 use api::{
     ClusterState, Name, Timestamp,
@@ -48,7 +52,7 @@ pub fn job(state: &ClusterState, spec: &JobSpec, own: JobDiagnosis, now: Timesta
 /// Whether a job that is not stopped has one of this module's problems.
 pub fn job_fails(state: &ClusterState, spec: &JobSpec, now: Timestamp) -> bool {
     let has_unwritable_data = || {
-        volume::local(state, &spec.template).next().is_some()
+        spec.template.containers.iter().any(|container| !container.mounts.is_empty())
             && state.servers_of_job(&spec.name).keys().any(|server| cannot_write(state, &spec.template, server))
     };
     !spec.stopped
@@ -67,4 +71,5 @@ pub fn container_fails(state: &ClusterState, name: &Name) -> bool {
 
 fn cannot_write(state: &ClusterState, template: &PodTemplate, server: &Name) -> bool {
     volume::local(state, template).any(|name| unwritable_volume(state, name, server).is_some())
+        || unwritable_mount(state, template, server).is_some()
 }

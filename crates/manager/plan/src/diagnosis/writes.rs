@@ -32,12 +32,16 @@ pub(crate) fn unwritable_directories(report: &Report) -> impl Iterator<Item = &P
 
 /// Returns the problem of a host directory that a workload, or one of its slots, mounts writable and cannot write.
 pub(crate) fn unwritable_directory(state: &ClusterState, workload: &Name, slot: Option<u32>) -> Option<Problem> {
-    let mounts = template(state, workload)?.containers.iter().flat_map(|container| &container.mounts);
-    let mut written = mounts.filter(|mount| mount.is_host_path() && !mount.read_only);
-    written.find_map(|mount| {
-        let alive = servers(state, workload, slot).into_iter().filter(|server| state.liveness(server) == Liveness::Alive);
-        let mut problems = alive.filter_map(|server| state.reports.get(server)).flat_map(|report| unwritable_directories(report));
-        problems.find(|problem| problem.facts.get("volume") == Some(&mount.source)).cloned()
+    let template = template(state, workload)?;
+    servers(state, workload, slot).into_iter().find_map(|server| unwritable_mount(state, template, server)).cloned()
+}
+
+/// Returns the problem of a host directory that a template mounts writable, and that a server cannot write.
+pub(super) fn unwritable_mount<'a>(state: &'a ClusterState, template: &PodTemplate, server: &Name) -> Option<&'a Problem> {
+    let report = state.reports.get(server).filter(|_| state.liveness(server) == Liveness::Alive)?;
+    unwritable_directories(report).find(|problem| {
+        let mut mounts = template.containers.iter().flat_map(|container| &container.mounts);
+        mounts.any(|mount| !mount.read_only && problem.facts.get("volume") == Some(&mount.source))
     })
 }
 

@@ -74,4 +74,6 @@ fn a_host_directory_concerns_only_the_workloads_that_mount_it_on_that_server() {
     assert!(one.condition == Condition::DiskFailing && one.concerns("web"), "{one:#?}");
     let has_problem = |job: &str| crate::diagnosis::undone_work(&world.state, &job.parse().unwrap(), world.now).is_some();
     assert_eq!(["web", "far", "other"].map(has_problem), [true, false, false]);
+    let is_listed = |job: &str| crate::diagnosis::listed::job_fails(&world.state, &world.state.jobs[job], world.now);
+    assert_eq!(["web", "far", "other"].map(is_listed), [true, false, false]);
 }
