@@ -216,6 +216,7 @@ bench: packages kube-tools build ## Benchmark the planner, Compose files, user-s
 	@ROOST=$(RELEASE) bench/writers.sh
 	cargo build --release $(LOCKED) --package roost-hollow
 	@ROOST=$(RELEASE) HOLLOW=$(TARGET_DIR)/release/roost-hollow bench/scale.sh
+	@ROOST=$(RELEASE) HOLLOW=$(TARGET_DIR)/release/roost-hollow bench/health.sh
 	@ROOST=$(RELEASE) HOLLOW=$(TARGET_DIR)/release/roost-hollow ROOST_KUBE_TOOLS=$$(.ci/kubernetes/tools || true) bench/kubeapi.sh
 	@ROOST=$(RELEASE) HOLLOW=$(TARGET_DIR)/release/roost-hollow bench/console.sh
 	@ROOST=$(RELEASE) bench/discovery.sh

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# hollow.sh <part> <argument…>: runs one part of scale.sh, kubeapi.sh or console.sh on a new cluster of hollow servers.
+# hollow.sh <part> <argument…>: runs one part of scale.sh, health.sh, kubeapi.sh or console.sh on a new cluster of hollow servers.
 set -euo pipefail
 # shellcheck source=bench/common.sh
 source "$(dirname "$0")/../common.sh"
@@ -261,6 +261,20 @@ large() {
     if ((${RESTART:-0})); then restart_manager "$1"; fi
     (($(declared_lost 1 "$servers") == 0)) || die "$(declared_lost 1 "$servers") healthy servers were declared lost"
     if ((LOSE > 0)); then lose_servers "$1"; fi
+}
+
+# overhead <name of the figures> <servers>: the CPU use of a cluster without instances, divided by its servers.
+overhead() {
+    local began took own theirs
+    start_cluster "$2"
+    # The import of the image and the agents' first reports are not part of the idle cost.
+    sleep 10
+    own=$(cpu "$manager") theirs=$(cpu "${hollows[@]}") began=$(now)
+    sleep "$IDLE"
+    own=$(($(cpu "$manager") - own)) theirs=$(($(cpu "${hollows[@]}") - theirs)) took=$(($(now) - began))
+    own=$(calc 5 "100 * $own / $took / $2") theirs=$(calc 5 "100 * $theirs / $took / $2")
+    echo "$1 $theirs $own" >>"$FIGURES"
+    echo "each of $2 idle servers: $theirs % of a core in its agent, and $own % in the manager"
 }
 
 footprint() {
