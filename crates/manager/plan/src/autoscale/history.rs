@@ -35,7 +35,7 @@ pub struct History {
     pub(super) lowered: Option<Timestamp>,
     /// The time since which the demand has been known throughout, and the count has not risen.
     pub(super) known_since: Timestamp,
-    /// When the job last had a request or a connection.
+    /// When the job last had a request or a connection, or was being upgraded or rolled back.
     pub(super) active: Timestamp,
 }
 
@@ -64,7 +64,8 @@ impl History {
         }
         // One sample can catch the connection of a health check, so only connections that stay open count.
         let is_connected = self.last_three().is_some_and(|last| last.iter().all(|sample| sample.connections > Some(0)));
-        if is_connected || job.held_connections > 0 || self.samples.back().is_some_and(|last| last.had_requests == Some(true)) {
+        let is_needed = job.held_connections > 0 || job.rolling_out;
+        if is_connected || is_needed || self.samples.back().is_some_and(|last| last.had_requests == Some(true)) {
             self.active = now;
         }
     }

@@ -135,6 +135,15 @@ fn a_job_stays_awake_unless_it_is_known_to_be_idle_and_can_be_woken() {
 }
 
 #[test]
+fn the_idle_time_starts_when_an_upgrade_has_ended() {
+    let mut fixture = Fixture::new(sleepy(), 1);
+    fixture.job.rolling_out = true;
+    fixture.run(60, 0);
+    fixture.job.rolling_out = false;
+    assert_eq!([fixture.run(19, 0).count, fixture.run(1, 0).count], [1, 0]);
+}
+
+#[test]
 fn a_waiting_request_wakes_a_job_unless_it_is_stopped() {
     let (rule, asleep) = (Autoscaler { min: 2, max: 5, ..sleepy() }, ObservedJob::default());
     let count = |job: ObservedJob| decide(&rule, &job, None, Timestamp(0)).count;
