@@ -231,8 +231,9 @@ impl PageTrial {
 
     /// Judges the evidence. `doubt` is what the job's guard has against the new version without being sure.
     pub fn verdict(&self, job: &JobSpec, doubt: Option<String>, now: Timestamp) -> TrialVerdict {
-        if let Some((page, answer)) = self.pages.iter().find_map(|(page, own)| Some((page, own.regression(now)?))) {
-            return TrialVerdict::Fail(format!("at {page}, the new version {answer}, unlike the previous one"));
+        if let Some((page, own, answer)) = self.pages.iter().find_map(|(page, own)| Some((page, own, own.regression(now)?))) {
+            let old = if own.old.has_answered { "unlike the previous one" } else { "and the previous one is not known to do so" };
+            return TrialVerdict::Fail(format!("at {page}, the new version {answer}, {old}"));
         }
         let open =
             self.pages.iter().find(|(_, own)| !own.has_passed()).map(|(page, own)| match (own.new.failing, &own.broken_path) {

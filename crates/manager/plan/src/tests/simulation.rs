@@ -15,7 +15,7 @@ use api::{
     cluster::server::{Liveness, ServerFacts, ServerSpec},
     plan::{JobPlan, Placement, RolloutState, Wanted},
     report::{Health, InstanceReport, Phase, Report, ServerUsage},
-    resource::{Kind, Record},
+    resource::{Autoscaler, Kind, Record},
     spec::*,
 };
 use std::{
@@ -182,6 +182,7 @@ impl World {
             "job" => self.job(words, &options),
             "container" => self.container(words[0], &options),
             "scale" => self.change(words[0], |job| job.count = words[1].parse().unwrap()),
+            "sleepy" => self.allow_sleep(words[0]),
             "group" => self.change(words[0], |job| job.placement.group = Some(name(words[1]))),
             "stop" | "start" => self.change(words[0], |job| job.stopped = verb == "stop"),
             "pause" | "resume" => self.change(words[0], |job| job.paused = verb == "pause"),
@@ -326,6 +327,15 @@ impl World {
         let record = crate::admit_record(&self.state, record, before.as_deref())?;
         self.state.records.insert(Arc::new(record));
         Ok(())
+    }
+
+    /// Gives a job a rule that lets it sleep. No autoscaler runs, so the script sets the count.
+    fn allow_sleep(&mut self, job: &str) {
+        let rule = Autoscaler { zero_after: Some(Span::seconds(60)), ..Autoscaler::new(1, 5) };
+        let (created, spec) = (self.now, api::resource::Spec::Autoscaler(rule));
+        let record =
+            Record { name: name(job), generation: 1, created, changed: created, spec, image_changed: None, history: Vec::new() };
+        self.state.records.insert(Arc::new(record));
     }
 
     fn attach(&mut self, container: &str, change: impl FnOnce(&mut Vec<Attachment>)) {

@@ -3,21 +3,20 @@
 use super::{
     network::paths::set_broken,
     proxy_instances::{put, run},
-    simulation::{World, name, world},
+    simulation::{World, world},
 };
 use crate::alerts::{Inputs, Observations, detect, report};
 use crate::diagnosis::{self, listed};
 use crate::site_health::{Findings, Monitor, PageTrial, TrialVerdict, upgrades_on_trial};
 use api::{
-    Span, Target,
+    Target,
     alert::AlertSettings,
     cluster::site_health::{Extent, SiteHealth},
     network::site_visits::{Answer, Visit, Visitors},
     object::{ObjectKind, ObjectMeta, ObjectRef, Uid},
     path::STATISTICS_PORT,
-    plan::RolloutState,
+    plan::{RolloutState, Wanted},
     problem::ProblemCode,
-    resource::{Autoscaler, Record, Spec},
     spec::GuardFailure,
     stack::StackOrigin,
     view::JobState,
@@ -132,11 +131,7 @@ fn only_a_quiet_site_is_visited_and_through_its_web_server() {
 #[test]
 fn a_job_that_may_sleep_is_never_visited_through_the_web_server_nor_without_visitors() {
     let mut shop = Shop::new(1);
-    let (created, spec) =
-        (shop.world.now, Spec::Autoscaler(Autoscaler { zero_after: Some(Span::seconds(60)), ..Autoscaler::new(1, 5) }));
-    let rule =
-        Record { name: name("web"), generation: 1, created, changed: created, spec, image_changed: None, history: Vec::new() };
-    shop.world.state.records.insert(Arc::new(rule));
+    shop.world.run("sleepy web");
     for _ in 0..4 {
         shop.round(NOBODY, &|_| OK);
         assert!(shop.visits.is_empty());
@@ -291,4 +286,46 @@ fn a_version_must_answer_where_the_previous_one_did() {
     ] {
         assert_eq!(Shop::new(1).upgrade(old, new), expected, "{old}, then {new}");
     }
+}
+
+/// Lets `web` sleep, and wakes it as the manager does together with a new revision. The planner has not seen the new count yet.
+fn sleep_until_upgrade(shop: &mut Shop) {
+    run(&mut shop.world, "sleepy web\nscale web 0");
+    shop.round(NOBODY, &|_| OK);
+    assert!(shop.world.plan("web").placements.is_empty());
+    shop.world.run("scale web 1");
+}
+
+#[test]
+fn the_new_version_of_a_sleeping_job_must_answer() {
+    let (done, rolled_back) = ((Some(RolloutState::Done), vec![2]), (Some(RolloutState::RolledBack), vec![1]));
+    for (new, expected) in [
+        (OK, &done),
+        (Answer::Status(404), &done),
+        (Answer::Status(500), &rolled_back),
+        (Answer::Silent, &rolled_back),
+        (Answer::Unknown, &rolled_back),
+    ] {
+        let mut shop = Shop::new(1);
+        sleep_until_upgrade(&mut shop);
+        let end = shop.upgrade(OK, new);
+        let running = shop.world.plan("web").placements.iter().filter(|one| one.wanted == Wanted::Run);
+        assert_eq!(&(end, Vec::from_iter(running.map(|one| one.revision))), expected, "{new}");
+    }
+}
+
+#[test]
+fn a_sleeping_job_whose_page_never_worked_is_upgraded_if_that_is_known_or_at_the_second_attempt() {
+    let error = Answer::Status(500);
+    let mut shop = Shop::new(1);
+    shop.monitor = Monitor::default();
+    shop.rounds(3, SERVED, &|_| error);
+    sleep_until_upgrade(&mut shop);
+    assert_eq!(shop.health(), Some(&SiteHealth::WorkingWithoutPage));
+    assert_eq!(shop.upgrade(error, error), Some(RolloutState::Done));
+
+    let mut shop = Shop::new(1);
+    sleep_until_upgrade(&mut shop);
+    assert_eq!(shop.upgrade(error, error), Some(RolloutState::RolledBack));
+    assert_eq!(shop.upgrade(error, error), Some(RolloutState::Done));
 }

@@ -58,6 +58,23 @@ fn a_held_job_replaces_a_failed_instance_at_its_old_revision() {
 }
 
 #[test]
+fn a_woken_job_starts_nothing_before_its_migration_and_is_rolled_back_if_it_fails() {
+    let mut world = running_stack();
+    world.run("sleepy web\nscale web 0\nsettle\nscale web 1\nbad web 2 fails").run(UPGRADE).run("settle");
+    assert!(has_revision(&world, "migrate", 2) && world.plan("web").placements.is_empty(), "{}", world.show());
+    world.run("done migrate/1\nsettle");
+    assert_eq!((world.rollout("web"), revisions(&world, "web")), (Some(RolloutState::RolledBack), vec![1]));
+}
+
+#[test]
+fn a_woken_job_is_repaired_without_starting_its_broken_revision() {
+    let mut world = three_servers("job web 1 monitor=2s\nsettle\nsleepy web\nscale web 0\nsettle\nbad web 1 fails");
+    world.run("scale web 1\nupgrade web image=web:2\nlook");
+    assert_eq!((world.rollout("web"), revisions(&world, "web")), (Some(RolloutState::Running), vec![2]));
+    assert_eq!(world.run("settle").rollout("web"), Some(RolloutState::Done));
+}
+
+#[test]
 fn a_stopped_dependency_is_named() {
     let mut world = running_stack();
     world.run("stop db\nupgrade web stack=s image=web:2 after=db\nsettle");

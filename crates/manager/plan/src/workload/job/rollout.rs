@@ -7,7 +7,8 @@
 use super::{Cause, Draft, backlog, open_slots::End, slot::UpgradePhase};
 use crate::{
     planner::cluster_view::{ClusterView, ObservedState},
-    workload::template::template_of,
+    resource::proxy::backends::autoscaled::may_sleep,
+    workload::{start_order, template::template_of},
 };
 use api::{
     Span, Timestamp,
@@ -46,7 +47,13 @@ impl Draft<'_> {
             None if to_replace.is_none() && to == 1 => return,
             None => to_replace.unwrap_or(to.saturating_sub(1)),
         };
-        let state = if to_replace.is_some() { RolloutState::Running } else { RolloutState::Done };
+        let is_woken = to_replace.is_none() && self.is_woken_for_upgrade(view, from);
+        let is_early = is_woken && self.awaits_start_order(view);
+        // An upgrade ignores the start order, so it begins afterwards. A hold would start the old revision during a migration.
+        if is_early && !self.is_upgrading() {
+            return self.plan.failures.clear();
+        }
+        let state = if to_replace.is_some() || (is_woken && !is_early) { RolloutState::Running } else { RolloutState::Done };
         // The planner never returns to a task, because that would run it again.
         let from = if self.spec.is_task_at(from) && state == RolloutState::Running { to } else { from };
         let now = view.now.max(self.spec.created);
@@ -67,6 +74,22 @@ impl Draft<'_> {
             RolloutState::Running => (EventReason::RolloutStarted, format!("upgrade from revision {from} to {to} begun")),
             _ => (EventReason::RolloutFinished, format!("revision {to} in force: no instance to replace")),
         });
+    }
+
+    /// Whether a job without old instances is upgraded all the same, because it only slept and can return to the revision `from`.
+    /// A return to an earlier revision is not judged.
+    fn is_woken_for_upgrade(&self, view: &ClusterView<'_>, from: u32) -> bool {
+        let spec = self.spec;
+        let can_return = from != spec.revision && template_of(spec, from).is_some() && !spec.is_task_at(from);
+        let is_exempt = spec.unguarded || spec.unmonitored || spec.update.no_rollback;
+        can_return && !is_exempt && self.wanted.count() > 0 && may_sleep(view.state, spec)
+    }
+
+    /// Whether [`Self::apply_start_order`] keeps the first instances of the newest revision waiting.
+    fn awaits_start_order(&self, view: &ClusterView<'_>) -> bool {
+        start_order::awaited_by_revision(view, self.spec).is_some()
+            || start_order::awaited_by_replacement(view, &self.spec.template).is_some()
+            || start_order::stopping_predecessor(view, &self.spec.template).is_some()
     }
 
     /// Returns the revision whose upgrade failed, both during the rollback and after it.

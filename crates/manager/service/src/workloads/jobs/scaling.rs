@@ -47,7 +47,7 @@ pub(crate) fn stage_release(txn: &mut Transaction, name: &Name) -> Result<()> {
     stage_count(txn, spec, rule.awake_min(), "its autoscaling rule was deleted").map(drop)
 }
 
-/// Wakes a sleeping job that has just got a new revision, so that the change is judged by an instance of that revision.
+/// Wakes a sleeping job that has just got a new revision, so that the planner tries that revision as in any upgrade.
 pub(crate) fn stage_trial_start(txn: &mut Transaction, spec: &JobSpec) -> Result<JobSpec> {
     let state = txn.state();
     let Some(rule) = rule_of(&state, &spec.name).filter(|_| spec.count == 0 && !spec.stopped) else { return Ok(spec.clone()) };

@@ -109,6 +109,24 @@ fn a_version_that_fails_or_hangs_is_refused_and_one_that_redirects_or_refuses_is
 }
 
 #[test]
+#[ignore = "long: deploys four times, and waits for the application to sleep in between"]
+fn a_sleeping_application_refuses_a_version_that_fails_or_hangs() {
+    let lab = &cluster(1, &[]);
+    let source = deploy(lab, "text=first", "-o zero-after=5s");
+    let wait_until_asleep = || eventually(TIMEOUT, "the application sleeps", || instances(lab).is_empty());
+    for (script, message) in [("status='500 Failed'", "answers with status 500"), ("sleep 600", "does not answer within")] {
+        source.commit_script(script);
+        wait_until_asleep();
+        source.refused("shop", "main", message);
+        eventually(TIMEOUT, "the previous version serves", || visit(lab) == "first");
+    }
+    source.commit("second");
+    wait_until_asleep();
+    source.push("shop", "main");
+    eventually(TIMEOUT, "the new version serves", || visit(lab) == "second");
+}
+
+#[test]
 #[ignore = "long: deploys for half an hour on busy processors"]
 fn good_deployments_on_busy_processors_fire_no_alert_and_replace_no_instance() {
     let lab = &cluster(1, &[]);

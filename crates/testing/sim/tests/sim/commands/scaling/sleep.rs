@@ -125,12 +125,29 @@ fn a_request_fails_at_the_deadline_if_no_instance_becomes_healthy() {
         create_site(lab);
         ok(lab, RULE);
         wait_until_asleep(lab);
-        ok(lab, &format!("job upgrade web --detach -e {}=1", sim::cluster::BROKEN_VARIABLE));
+        // The new revision of a stopped job is not tried, and so not rolled back.
+        ok(lab, "job stop web");
+        ok(lab, &format!("job upgrade web -e {}=1", sim::cluster::BROKEN_VARIABLE));
+        ok(lab, "job start web --detach");
+        advance(Duration::from_secs(3));
         let responses = send(lab, holder(lab), 2);
         advance(Duration::from_secs(58));
         assert!(responses.is_empty());
         responses.assert_all(Duration::from_secs(4), "HTTP/1.1 503");
         assert!(lab.roost(&["why", "ws"]).assert_code(1).stdout.contains("it has no healthy instance"));
+    });
+}
+
+#[test]
+fn a_sleeping_job_is_rolled_back_if_its_new_revision_does_not_become_healthy() {
+    with_tiny(2, |lab| {
+        create_site(lab);
+        ok(lab, RULE);
+        wait_until_asleep(lab);
+        ok(lab, &format!("job upgrade web --detach -e {}=1", sim::cluster::BROKEN_VARIABLE));
+        eventually(TIMEOUT * 30, "the job is rolled back", || lab.job("web").active_revision() == 1);
+        wait_until_asleep(lab);
+        send(lab, holder(lab), 1).assert_all(TIMEOUT, OK);
     });
 }
 
