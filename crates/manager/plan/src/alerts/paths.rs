@@ -4,12 +4,18 @@ use super::{AlertKey, Detection, Inputs, Symptom};
 use crate::network::paths;
 use api::{
     alert::Condition,
+    cluster::server::Liveness,
     object::{ObjectKind, ObjectRef},
+    problem::ProblemCode,
 };
 
 pub(super) fn detect(inputs: &Inputs<'_>, found: &mut Detection) {
     for server in inputs.state.servers.keys() {
-        let problems = paths::problems(inputs.state, server);
+        // The tests of paths end at the server, so they pass a firewall that drops only the packets for containers.
+        let reported = inputs.state.reports.get(server).filter(|_| inputs.state.liveness(server) == Liveness::Alive);
+        let own = reported.into_iter().flat_map(|report| &report.coded_problems);
+        let mut problems = Vec::from_iter(own.filter(|problem| problem.code == ProblemCode::HostFirewall).cloned());
+        problems.extend(paths::problems(inputs.state, server));
         let Some(first) = problems.first() else { continue };
         let cause = Vec::from_iter(problems.iter().map(ToString::to_string)).join("; ");
         let next = first.remedy.clone().unwrap_or_else(|| format!("roost server show {server}"));

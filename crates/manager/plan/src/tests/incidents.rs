@@ -77,3 +77,15 @@ fn a_host_directory_concerns_only_the_workloads_that_mount_it_on_that_server() {
     let is_listed = |job: &str| crate::diagnosis::listed::job_fails(&world.state, &world.state.jobs[job], world.now);
     assert_eq!(["web", "far", "other"].map(is_listed), [true, false, false]);
 }
+
+#[test]
+fn a_firewall_that_drops_the_packets_for_containers_explains_their_failures() {
+    let mut world = shop();
+    world.run("sick web/1");
+    let mut own = Report::clone(&world.state.reports["s2"]);
+    own.add_problem(Problem::new(ProblemCode::HostFirewall).with_detail("the host's firewall drops by default"));
+    world.state.record_report(Arc::new(own));
+    let all = incidents(&world, &Observations::default());
+    let [one] = &all[..] else { panic!("{all:#?}") };
+    assert!(one.condition == Condition::PathBroken && one.concerns("web") && one.cause.contains("firewall"), "{one:#?}");
+}
