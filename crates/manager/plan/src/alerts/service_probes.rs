@@ -30,6 +30,7 @@ pub struct Measured {
 pub enum CommitOutcome {
     Committed,
     ReadOnly,
+    Full,
     Hangs,
     Failed,
 }
@@ -39,6 +40,7 @@ impl CommitOutcome {
         match self {
             Self::Committed => None,
             Self::ReadOnly => Some("it is set to read-only"),
+            Self::Full => Some("all its connections are in use, so it refuses new clients"),
             Self::Hangs => Some("a test transaction does not finish"),
             Self::Failed => Some("a test transaction fails"),
         }

@@ -90,6 +90,25 @@ fn a_database_that_answers_but_cannot_commit_is_reported() {
 
 #[test]
 #[ignore = "long: waits for the default delays"]
+fn a_database_without_a_free_connection_is_reported() {
+    let lab = &quiet_cluster(1, &["postgresql", "mariadb"]);
+    let engines = [
+        ("pg", "postgresql", 97, "psql -h 127.0.0.1 -U ann shop -c 'SELECT pg_sleep(150)'"),
+        ("my", "mysql", 151, "mariadb -h 127.0.0.1 -u ann -psecret -e 'DO SLEEP(150)'"),
+    ];
+    for (name, engine, limit, client) in engines {
+        ok(lab, &format!("adddb {engine} s1 ann shop -n {name} -p secret"));
+        ok(lab, &format!("db allow {name} --add cluster"));
+        let hold = format!("until PGPASSWORD=secret {client}; do sleep 5; done");
+        lab.ok(&["exec", "-d", name, "--", "sh", "-c", &format!("for n in $(seq {limit}); do {hold} & sleep 0.05; done; wait")]);
+        wait_for(lab, &[&format!("database {name} cannot commit")]);
+        assert!(lab.roost(&["why", name]).stdout.contains("all its connections are in use"));
+        wait_for(lab, &[]);
+    }
+}
+
+#[test]
+#[ignore = "long: waits for the default delays"]
 fn a_floating_ip_is_split_while_vrrp_is_blocked() {
     let lab = &quiet_cluster(3, &["keepalived"]);
     ok(lab, "addvip s2 s3 10.200.0.100");

@@ -88,10 +88,13 @@ status() {
     echo "{\"replicating\": $running, \"lag\": $lag}"
 }
 
-# Commits a transaction that adds a row and deletes it again, and prints committed, read_only or hangs. It uses a table that every
-# server has. Root could write despite read_only. A session that waits for its commit outlives its client, and keeps the named lock.
+# Commits a transaction that adds a row and deletes it again, and prints committed, read_only, full or hangs. It uses a table that
+# every server has. Root could write despite read_only, and has one more connection than max_connections. A session that waits for its
+# commit outlives its client, and keeps the named lock.
 test_commit() {
     unlogged --delimiter=// -e "IF @@read_only NOT IN ('0', 'OFF') OR @@tx_read_only THEN SELECT 'read_only';
+        ELSEIF (SELECT VARIABLE_VALUE FROM information_schema.GLOBAL_STATUS WHERE VARIABLE_NAME = 'THREADS_CONNECTED')
+            > @@max_connections THEN SELECT 'full';
         ELSEIF NOT GET_LOCK('roost_test_commit', 0) THEN SELECT 'hangs';
         ELSE START TRANSACTION;
             REPLACE INTO mysql.innodb_table_stats VALUES ('roost', 'test_commit', NOW(), 0, 0, 0);

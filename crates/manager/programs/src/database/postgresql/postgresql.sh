@@ -142,10 +142,12 @@ status() {
     fi
 }
 
-# Commits a transaction that only adds an empty message to the log, and prints committed, read_only or hangs. A session that waits
-# for its commit outlives its client, and keeps the advisory lock.
+# Commits a transaction that only adds an empty message to the log, and prints committed, read_only, full or hangs. A session that
+# waits for its commit outlives its client, and keeps the advisory lock. The superuser has reserved connections.
 test_commit() {
     sql -c "SELECT CASE WHEN current_setting('transaction_read_only')::boolean THEN 'read_only'
+        WHEN (SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'client backend')
+            > current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int THEN 'full'
         WHEN NOT pg_try_advisory_lock(hashtext('roost_test_commit')) THEN 'hangs'
         WHEN pg_logical_emit_message(true, 'roost', '') IS NOT NULL THEN 'committed' END"
 }
