@@ -19,6 +19,8 @@ use std::collections::BTreeMap;
 
 /// The number of rounds in a row in which a hung instance has not answered.
 const HUNG_ROUNDS: u32 = 3;
+/// The same while no visitor has given up. A program with one worker is silent for as long as it serves a long request.
+const UNNOTICED_ROUNDS: u32 = 30;
 /// A job gets at most [`MAX_REPLACEMENTS`] within this time.
 const PERIOD: Span = Span::seconds(15 * 60);
 const MAX_REPLACEMENTS: usize = 3;
@@ -44,13 +46,13 @@ impl Replacements {
 
     /// Returns the instances behind a site that are to be replaced, and records them. A job loses at most one in a round.
     pub fn choose(&mut self, state: &ClusterState, site: &SiteWatch, now: Timestamp) -> Vec<Replacement> {
-        let mut chosen = Vec::new();
+        let (mut chosen, rounds) = (Vec::new(), if site.has_lost_requests() { HUNG_ROUNDS } else { UNNOTICED_ROUNDS });
         for (path, page) in site.pages.iter().filter(|(_, page)| is_fault_of_instance(site, page)) {
-            for member in page.members.values().filter(|member| member.silences >= HUNG_ROUNDS) {
+            for member in page.members.values().filter(|member| member.silences >= rounds) {
                 let Some(instance) = member.instance.as_ref().filter(|one| !one.has_broken_path) else { continue };
                 let earlier = self.0.get(&instance.job).map(Vec::as_slice).unwrap_or_default();
                 // A successor that has never answered shows that replacing does not help.
-                let may_help = member.has_answered || earlier.is_empty() && site.has_abandoned_requests();
+                let may_help = member.has_answered || earlier.is_empty() && site.has_lost_requests();
                 let has_budget = earlier.len() < MAX_REPLACEMENTS && !earlier.contains(&now);
                 if may_help && has_budget && state.jobs.get(&instance.job).is_some_and(|job| is_repairable(state, job, now)) {
                     self.0.entry(instance.job.clone()).or_default().push(now);

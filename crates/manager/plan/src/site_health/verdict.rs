@@ -64,6 +64,8 @@ impl Judge<'_> {
             |page: &Page| page.is_served && !page.may_sleep && (page.through.is_some() || !page.members.is_empty());
         if watch.pages.values().any(PageWatch::is_meaningless) {
             Some(SiteHealth::WorkingWithoutPage)
+        } else if watch.pages.values().any(PageWatch::speaks_other_protocol) {
+            Some(SiteHealth::Unchecked)
         } else if watch.evidence_round.is_some_and(|round| self.round - round < EVIDENCE_ROUNDS) {
             Some(if site.pages.iter().all(|page| page.is_served) { SiteHealth::Working } else { SiteHealth::Unchecked })
         } else {

@@ -98,8 +98,8 @@ impl SiteWatch {
         self.visitors.front().copied().unwrap_or_default()
     }
 
-    pub fn has_abandoned_requests(&self) -> bool {
-        self.visitors.iter().any(|round| round.abandoned > 0)
+    pub fn has_lost_requests(&self) -> bool {
+        self.visitors.iter().any(|round| round.lost() > 0)
     }
 
     /// Returns the latest visitors, if too many of their requests were lost.
@@ -190,8 +190,15 @@ impl PageWatch {
         self.fails_alone && !self.has_answered
     }
 
+    /// Whether the page has never worked, and all its members close the connection without a response, as servers that speak only
+    /// WebSocket do. The clients of such a server are logged only when they leave.
+    pub fn speaks_other_protocol(&self) -> bool {
+        let mut answers = self.members.values().filter_map(|member| member.answer).peekable();
+        !self.has_answered && answers.peek().is_some() && answers.all(|answer| answer == Answer::Broken)
+    }
+
     /// Returns the failure of the page, if it says something about the site.
     pub fn fault(&self) -> Option<Answer> {
-        self.failure().filter(|_| !self.is_meaningless())
+        self.failure().filter(|_| !self.is_meaningless() && !self.speaks_other_protocol())
     }
 }

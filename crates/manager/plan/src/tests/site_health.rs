@@ -40,6 +40,11 @@ struct Shop {
 
 impl Shop {
     fn new(count: u32) -> Self {
+        Self::answering(count, OK)
+    }
+
+    /// Returns a shop whose page has given this answer in the first round.
+    fn answering(count: u32, first: Answer) -> Self {
         let mut world = world(&format!("server s1 8G 4\njob db 1\njob web {count} after=db monitor=10s"));
         let object = ObjectRef::new(ObjectKind::Job, "web");
         let mut metadata = ObjectMeta::new(&object, Uid::random([1; 16]), world.now);
@@ -48,7 +53,7 @@ impl Shop {
         let spec = json!({"server": "s1", "image": {"name": "nginx"}, "sites": {"shop.example": {"backend": "job:web:80"}}});
         put(&mut world, "webserver", "ws", spec).unwrap();
         let mut shop = Self { world, monitor: Monitor::default(), visits: Vec::new() };
-        shop.round(NOBODY, &|_| OK);
+        shop.round(NOBODY, &|_| first);
         shop
     }
 
@@ -160,6 +165,28 @@ fn a_hung_instance_is_replaced_and_a_successor_that_never_answers_is_not() {
     assert_eq!(shop.rounds(10, WAITING, &|_| Answer::Silent), 0);
     shop.round(SERVED, &|_| OK);
     assert_eq!(shop.health(), Some(&SiteHealth::Working));
+}
+
+#[test]
+fn a_silent_instance_gets_five_minutes_while_no_visitor_gives_up() {
+    let mut shop = Shop::new(1);
+    assert_eq!(shop.rounds(30, NOBODY, &|_| Answer::Silent), 0);
+    assert_eq!(shop.fault(), Some((ProblemCode::PageFails, Extent::Down)));
+    assert_eq!(shop.rounds(2, NOBODY, &|_| Answer::Silent), 1);
+}
+
+#[test]
+fn a_backend_that_has_never_spoken_plain_http_is_judged_by_its_visitors() {
+    let closes = |at: Ipv4Addr| if at.is_loopback() { Answer::Status(502) } else { Answer::Broken };
+    let mut shop = Shop::answering(1, Answer::Broken);
+    shop.rounds(10, NOBODY, &closes);
+    assert_eq!(shop.health(), Some(&SiteHealth::Unchecked));
+    shop.round(Visitors { failed: 3, ..NOBODY }, &closes);
+    assert_eq!(shop.fault(), Some((ProblemCode::RequestsFail, Extent::Errors)));
+
+    let mut shop = Shop::new(1);
+    shop.rounds(10, NOBODY, &closes);
+    assert_eq!(shop.fault(), Some((ProblemCode::PageFails, Extent::Down)));
 }
 
 #[test]
