@@ -118,19 +118,33 @@ async fn find_mtus(reach: &Arc<dyn Reach>, mut searches: Vec<Search<'_>>) {
 
 /// Clears the blocked paths to each peer that answers no ping in the default network, but accepts a connection there.
 async fn excuse_peers_that_ignore_pings(reach: &Arc<dyn Reach>, paths: &mut [Path]) {
-    let is_blocked = |path: &Path| path.fault == Some(Fault::Blocked);
-    let (mut peers, mut attempts) = (Vec::new(), Vec::new());
-    for path in paths.iter().filter(|path| path.through_tunnel && is_blocked(path)) {
-        if paths.iter().filter(|other| other.is_default && other.peer == path.peer).all(is_blocked) {
-            let what = ProbeKind::Connect(SocketAddrV4::new(gateway(path.subnet), DNS_PORT));
-            let reach = Arc::clone(reach);
-            peers.push(path.peer.clone());
-            attempts.push(Scope::blocking(move || reach.attempt(&ConnectivityProbe { from: None, what })));
+    let (mut tried, mut attempts) = (Vec::new(), Vec::new());
+    for path in paths.iter().filter(|path| path.is_blocked() && carries_connections(path, paths)) {
+        let what = ProbeKind::Connect(SocketAddrV4::new(gateway(path.subnet), DNS_PORT));
+        let reach = Arc::clone(reach);
+        tried.push(path.clone());
+        attempts.push(Scope::blocking(move || reach.attempt(&ConnectivityProbe { from: None, what })));
+    }
+    for (path, outcome) in tried.iter().zip(join_all(attempts).await) {
+        if outcome == Ok(Outcome::Fine) {
+            excuse(path, paths);
         }
     }
-    for (peer, outcome) in peers.into_iter().zip(join_all(attempts).await) {
-        if outcome == Ok(Outcome::Fine) {
-            paths.iter_mut().filter(|path| path.peer == peer && is_blocked(path)).for_each(|path| path.fault = None);
+}
+
+/// Returns whether the connections to the peer's containers in the default network take this path.
+fn carries_connections(path: &Path, all: &[Path]) -> bool {
+    let has_direct_path = || all.iter().any(|other| other.is_default && !other.through_tunnel && other.peer == path.peer);
+    path.is_default && !(path.through_tunnel && has_direct_path())
+}
+
+/// Clears the paths on which a lost ping proves nothing, given that a connection has passed the path `connected`. If the pings
+/// in the tunnel are lost too, the peer ignores all pings. Otherwise only the network between the servers drops them.
+fn excuse(connected: &Path, paths: &mut [Path]) {
+    let ignores_all = paths.iter().any(|path| path.peer == connected.peer && path.through_tunnel && path.is_blocked());
+    for path in paths.iter_mut().filter(|path| path.peer == connected.peer && path.is_blocked()) {
+        if ignores_all || path.transport == connected.transport {
+            path.fault = None;
         }
     }
 }
@@ -156,6 +170,33 @@ async fn send(reach: &Arc<dyn Reach>, all: Vec<Pings>) -> Vec<Option<Replies>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use model::network::paths::Transport;
+
+    #[test]
+    fn a_connection_clears_only_the_paths_on_which_pings_prove_nothing() {
+        let path = |transport, is_default, is_blocked: bool| Path {
+            peer: "s2".parse().unwrap(),
+            transport,
+            is_default,
+            subnet: "10.0.2.0/24".parse().unwrap(),
+            from: Ipv4Addr::UNSPECIFIED,
+            to: Ipv4Addr::UNSPECIFIED,
+            through_tunnel: transport == Transport::Tunnel,
+            mtu: u32::MAX,
+            overhead: 0,
+            failures: 0,
+            fault: is_blocked.then_some(Fault::Blocked),
+        };
+        let routed = path(Transport::Routed, true, true);
+        for (is_tunnel_blocked, still_blocked) in [(false, [false, false, true]), (true, [false; 3])] {
+            let mut paths =
+                [path(Transport::Tunnel, true, is_tunnel_blocked), routed.clone(), path(Transport::Encrypted, false, true)];
+            assert_eq!(paths.each_ref().map(|path| carries_connections(path, &paths)), [false, true, false]);
+            assert!(carries_connections(&paths[0], &paths[..1]), "without a direct path, connections take the tunnel");
+            excuse(&routed, &mut paths);
+            assert_eq!(paths.each_ref().map(Path::is_blocked), still_blocked);
+        }
+    }
 
     #[test]
     fn a_burst_shows_the_kind_of_fault() {

@@ -53,6 +53,11 @@ impl Path {
         self.subnet == other.subnet && self.transport == other.transport && self.peer == other.peer
     }
 
+    /// Returns whether no ping has passed in the last test.
+    pub fn is_blocked(&self) -> bool {
+        self.fault == Some(Fault::Blocked)
+    }
+
     /// Returns the address of one of the peer's containers in the path's network.
     pub fn container(&self, assignment: &Assignment) -> Option<Ipv4Addr> {
         if !self.is_default {
