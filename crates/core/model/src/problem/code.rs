@@ -1,6 +1,6 @@
 //! The codes of problems, with the wording, the audience and the remedy of each.
 //!
-//! A new code needs a variant and an arm in `ProblemCode::definition`. Older releases read it as `Unknown`. A released code keeps
+//! A new code needs a variant and an arm in `ProblemCode::template`. Older releases read it as `Unknown`. A released code keeps
 //! its name and its facts, because a manager words the problems of agents of other releases.
 
 use schemars::JsonSchema;
@@ -129,108 +129,99 @@ pub enum ProblemCode {
     Unknown,
 }
 
-/// How the problems with one code are shown. Their sentence is the heading followed by the description.
-pub(super) struct Definition {
-    /// The fixed start of the sentence, which every caller may read.
-    pub heading: &'static str,
-    /// The description, with `{name}` for each fact. It is empty if the code's problems always have a detail instead.
-    pub template: &'static str,
-    /// Whether the facts describe only the server, and so can never name or address a project's objects.
-    pub is_public: bool,
-    /// The command to run next, if it is the same for all problems with the code.
-    pub remedy: Option<&'static str>,
-}
-
-const RESTRICTED: Definition = Definition { heading: "", template: "", is_public: false, remedy: None };
-const PUBLIC: Definition = Definition { is_public: true, ..RESTRICTED };
-
-const fn restricted(template: &'static str) -> Definition {
-    Definition { template, ..RESTRICTED }
-}
-
 impl ProblemCode {
-    pub(super) const fn definition(self) -> Definition {
+    /// Returns the fixed start of a problem's sentence, which every caller may read. The description follows it.
+    pub(super) const fn heading(self) -> &'static str {
         match self {
-            Self::DiskNearlyFull => Definition {
-                heading: "the disk of this server is nearly full: ",
-                template: "less than {space} or {files} files are left",
-                remedy: Some("roost image prune --dry-run"),
-                ..PUBLIC
-            },
-            Self::DiskReserveFailed => Definition { heading: "cannot reserve space on the disk: ", ..PUBLIC },
-            Self::DiskFailing => {
-                Definition { heading: "the disk of this server cannot be written: ", template: "{fault}", ..PUBLIC }
+            Self::DiskNearlyFull => "the disk of this server is nearly full: ",
+            Self::DiskReserveFailed => "cannot reserve space on the disk: ",
+            Self::DiskFailing => "the disk of this server cannot be written: ",
+            Self::NetworkFailed => "network: ",
+            Self::KeyRotationFailed => "key rotation: ",
+            Self::LeaseNotWritten => "cannot write the lease of a volume: ",
+            _ => "",
+        }
+    }
+
+    /// Returns the description, with `{name}` for each fact. It is empty if the code's problems always have a detail instead.
+    pub(super) const fn template(self) -> &'static str {
+        match self {
+            Self::DiskNearlyFull => "less than {space} or {files} files are left",
+            Self::DiskFailing => "{fault}",
+            Self::StrayContainers => "has containers that the recovered store does not know, see: roost cluster strays",
+            Self::PathBlocked => {
+                "containers on {server} do not reach those on {peers}: let {traffic} through between these servers, both ways"
             }
-            Self::VolumeUnwritable => restricted("volume {volume} on {server} cannot be written: {fault}"),
-            Self::DataUnwritable => restricted("its data cannot be written"),
-            Self::StorageUnwritable => restricted("{place} on {server} cannot be written: {fault}"),
-            Self::DatabaseUnwritable => restricted("its primary cannot commit: {fault}"),
-            Self::AddressSplit => restricted("several servers hold {address}: let VRRP (IP protocol 112) pass between {servers}"),
-            Self::CommitNotDeployed => restricted("commit {commit} of {branch} is not deployed: {error}"),
-            Self::PollFailed => RESTRICTED,
-            Self::ScheduleBehind => restricted("no run starts, because {run} has not ended after {age}"),
-            Self::TokenExpiring => restricted("it has the role {role}, and expires at {expires}"),
-            Self::TokenExpired => restricted("it has the role {role}, and expired at {expires}"),
-            Self::DeliveryFailed => restricted("its messages are not delivered: {error}"),
-            Self::HostFirewall => PUBLIC,
-            Self::StrayContainers => Definition {
-                template: "has containers that the recovered store does not know, see: roost cluster strays",
-                remedy: Some("roost cluster strays"),
-                ..PUBLIC
-            },
-            Self::NetworkFailed => Definition { heading: "network: ", ..RESTRICTED },
-            Self::PathBlocked => Definition {
-                template: "containers on {server} do not reach those on {peers}: let {traffic} through between these servers, \
-                           both ways",
-                ..PUBLIC
-            },
-            Self::PathMtu => Definition {
-                template: "large packets between {server} and {peers} are lost, because the path has an MTU of {mtu}: raise it, \
-                           or give the interfaces of all servers that MTU",
-                ..PUBLIC
-            },
-            Self::PathLoss => {
-                Definition { template: "the network between {server} and {peers} has packet loss, for {traffic}", ..PUBLIC }
+            Self::PathMtu => {
+                "large packets between {server} and {peers} are lost, because the path has an MTU of {mtu}: raise it, or give \
+                 the interfaces of all servers that MTU"
             }
-            Self::KeyRotationFailed => Definition { heading: "key rotation: ", ..RESTRICTED },
-            Self::LeaseNotWritten => Definition { heading: "cannot write the lease of a volume: ", ..RESTRICTED },
-            Self::RelayUnavailable => restricted("pods cannot reach the Kubernetes API through port {port}: {error}"),
-            Self::ServerLost => Definition { template: "the server does not respond", ..PUBLIC },
-            Self::AgentAway => Definition { template: "the server's agent is silent", ..PUBLIC },
-            Self::Failing => restricted("it fails"),
-            Self::Unplaced => restricted("it has no working server"),
-            Self::RolledBack => restricted("its last upgrade failed"),
-            Self::Blocked => restricted("it waits for another object"),
-            Self::WebServerFails => restricted("its web server on {server} {outcome}"),
-            Self::PageFails => restricted("its page {path} {outcome}"),
-            Self::BackendFails => restricted("{backend} {outcome}"),
-            Self::RequestsAbandoned => restricted("its visitors gave up waiting for {count} of the last {total} requests"),
-            Self::RequestsFail => restricted("{count} of its last {total} responses had a 5xx status"),
-            Self::DataConflict => Definition {
-                template: "its data on {server} and the cluster's record disagree",
-                remedy: Some("roost cluster conflicts"),
-                ..RESTRICTED
-            },
-            Self::CopyIncomplete => restricted("the first copy to {server} is not complete yet"),
-            Self::CopyTooOld => restricted("the copy on {server} is {age} old, too old for a loss of {rpo}"),
-            Self::TooFewCopies => restricted("too few servers are up for {copies} copies"),
-            Self::PartDown => restricted("{server}:{path}: {fault}"),
-            Self::MountFailed => restricted("the mount on {server}: {error}"),
-            Self::StorageFull => restricted("it is {percent}% full"),
-            Self::SplitBrain => restricted("files in split brain: {count}"),
-            Self::ChunksLost => restricted("chunks without any copy: {count}"),
-            Self::TooFewReplicas => restricted("it has too few servers for {replicas} replicas"),
-            Self::NetworkDegraded
-            | Self::PortTaken
-            | Self::VolumeFailed
-            | Self::LedgerNotWritten
-            | Self::AssignmentRejected
-            | Self::RuntimeUnavailable
-            | Self::SecretKeysNotSaved
-            | Self::DiscoveryUnavailable
-            | Self::WakeUnavailable => RESTRICTED,
-            Self::VolumeUnreachable | Self::SnapshotFailed | Self::VolumeTaskFailed | Self::FailoverImpossible => RESTRICTED,
-            Self::Unknown => restricted("a problem that this version of Roost does not know"),
+            Self::PathLoss => "the network between {server} and {peers} has packet loss, for {traffic}",
+            Self::ServerLost => "the server does not respond",
+            Self::AgentAway => "the server's agent is silent",
+            Self::DataConflict => "its data on {server} and the cluster's record disagree",
+            Self::VolumeUnwritable => "volume {volume} on {server} cannot be written: {fault}",
+            Self::DataUnwritable => "its data cannot be written",
+            Self::StorageUnwritable => "{place} on {server} cannot be written: {fault}",
+            Self::DatabaseUnwritable => "its primary cannot commit: {fault}",
+            Self::AddressSplit => "several servers hold {address}: let VRRP (IP protocol 112) pass between {servers}",
+            Self::CommitNotDeployed => "commit {commit} of {branch} is not deployed: {error}",
+            Self::ScheduleBehind => "no run starts, because {run} has not ended after {age}",
+            Self::TokenExpiring => "it has the role {role}, and expires at {expires}",
+            Self::TokenExpired => "it has the role {role}, and expired at {expires}",
+            Self::DeliveryFailed => "its messages are not delivered: {error}",
+            Self::RelayUnavailable => "pods cannot reach the Kubernetes API through port {port}: {error}",
+            Self::Failing => "it fails",
+            Self::Unplaced => "it has no working server",
+            Self::RolledBack => "its last upgrade failed",
+            Self::Blocked => "it waits for another object",
+            Self::WebServerFails => "its web server on {server} {outcome}",
+            Self::PageFails => "its page {path} {outcome}",
+            Self::BackendFails => "{backend} {outcome}",
+            Self::RequestsAbandoned => "its visitors gave up waiting for {count} of the last {total} requests",
+            Self::RequestsFail => "{count} of its last {total} responses had a 5xx status",
+            Self::CopyIncomplete => "the first copy to {server} is not complete yet",
+            Self::CopyTooOld => "the copy on {server} is {age} old, too old for a loss of {rpo}",
+            Self::TooFewCopies => "too few servers are up for {copies} copies",
+            Self::PartDown => "{server}:{path}: {fault}",
+            Self::MountFailed => "the mount on {server}: {error}",
+            Self::StorageFull => "it is {percent}% full",
+            Self::SplitBrain => "files in split brain: {count}",
+            Self::ChunksLost => "chunks without any copy: {count}",
+            Self::TooFewReplicas => "it has too few servers for {replicas} replicas",
+            Self::Unknown => "a problem that this version of Roost does not know",
+            Self::DiskReserveFailed | Self::HostFirewall | Self::NetworkFailed | Self::NetworkDegraded | Self::PortTaken => "",
+            Self::KeyRotationFailed | Self::LeaseNotWritten | Self::LedgerNotWritten | Self::AssignmentRejected => "",
+            Self::RuntimeUnavailable | Self::SecretKeysNotSaved | Self::DiscoveryUnavailable | Self::WakeUnavailable => "",
+            Self::VolumeFailed | Self::VolumeUnreachable | Self::SnapshotFailed | Self::VolumeTaskFailed => "",
+            Self::PollFailed | Self::FailoverImpossible => "",
+        }
+    }
+
+    /// Returns whether the facts describe only the server, and so can never name or address a project's objects.
+    pub(super) const fn is_public(self) -> bool {
+        matches!(
+            self,
+            Self::DiskNearlyFull
+                | Self::DiskReserveFailed
+                | Self::DiskFailing
+                | Self::HostFirewall
+                | Self::StrayContainers
+                | Self::PathBlocked
+                | Self::PathMtu
+                | Self::PathLoss
+                | Self::ServerLost
+                | Self::AgentAway
+        )
+    }
+
+    /// Returns the command to run next, if it is the same for all problems with the code.
+    pub(super) const fn remedy(self) -> Option<&'static str> {
+        match self {
+            Self::DiskNearlyFull => Some("roost image prune --dry-run"),
+            Self::StrayContainers => Some("roost cluster strays"),
+            Self::DataConflict => Some("roost cluster conflicts"),
+            _ => None,
         }
     }
 }

@@ -47,7 +47,7 @@ fn known_object<'de, D: Deserializer<'de>>(input: D) -> Result<Option<ObjectRef>
 impl Problem {
     /// Creates a problem with its code's remedy, and without an object or facts.
     pub fn new(code: ProblemCode) -> Self {
-        Self { code, object: None, facts: BTreeMap::new(), cause: None, remedy: code.definition().remedy.map(str::to_owned) }
+        Self { code, object: None, facts: BTreeMap::new(), cause: None, remedy: code.remedy().map(str::to_owned) }
     }
 
     /// Sets a fact. Its value must not be a sensitive value or a container's output.
@@ -94,7 +94,7 @@ impl Problem {
         if let Some(detail) = self.facts.get(DETAIL) {
             return detail.clone();
         }
-        let mut pieces = self.code.definition().template.split('{');
+        let mut pieces = self.code.template().split('{');
         let mut text = pieces.next().unwrap_or_default().to_owned();
         for (name, rest) in pieces.filter_map(|piece| piece.split_once('}')) {
             text.push_str(self.facts.get(name).map_or("?", String::as_str));
@@ -109,7 +109,7 @@ impl Problem {
     pub fn redacted(mut self) -> Self {
         let object = self.object.take().filter(|object| object.kind == ObjectKind::Server);
         let cause = self.cause.take().map(|cause| Box::new((*cause).redacted()));
-        let shown = if self.code.definition().is_public { self } else { Self::new(self.code).with_detail(HIDDEN) };
+        let shown = if self.code.is_public() { self } else { Self::new(self.code).with_detail(HIDDEN) };
         Self { object, cause, ..shown }
     }
 }
@@ -117,7 +117,7 @@ impl Problem {
 /// Writes the problem's sentence, which does not include its cause.
 impl fmt::Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}{}", self.code.definition().heading, self.description())
+        write!(f, "{}{}", self.code.heading(), self.description())
     }
 }
 
