@@ -146,8 +146,9 @@ fn a_server_with_a_frozen_group_can_be_powered_off() {
     } else {
         ("", "cgroup.freeze", "1")
     };
+    // The shell closes the pipes before it forks, because a child that is frozen at once would keep them open.
     let script = format!(
-        "sleep 300 >/dev/null 2>&1 & d=/sys/fs/cgroup/{}/x; mkdir $d; echo $! >$d/cgroup.procs; echo {} >$d/{}",
+        "exec >/dev/null 2>&1; sleep 300 & d=/sys/fs/cgroup/{}/x; mkdir $d; echo $! >$d/cgroup.procs; echo {} >$d/{}",
         freezer.0, freezer.2, freezer.1
     );
     stdout_of(&sandbox, "s1", &["sh", "-c", &script]);

@@ -77,7 +77,7 @@ fn server(name: &Name) -> ObjectRef {
 }
 
 /// Returns the job or container with this name, or the database if the container is its primary.
-fn workload(state: &ClusterState, name: &Name) -> ObjectRef {
+pub(super) fn workload(state: &ClusterState, name: &Name) -> ObjectRef {
     if state.jobs.contains_key(name) {
         ObjectRef::new(ObjectKind::Job, name)
     } else if state.records.get(Kind::Db, name).is_some() {

@@ -1,6 +1,6 @@
 //! Groups problems by their cause, and tells each group from the effect that users feel most to that cause.
 
-use super::{AlertKey, Detection, Inputs, Symptom};
+use super::{AlertKey, Detection, Inputs, Symptom, dependencies};
 use api::{
     Name,
     alert::Condition,
@@ -93,7 +93,11 @@ impl<'a> Group<'a> {
         let project = inputs.state.projects.name_of(key.project).unwrap_or_default().to_owned();
         let selection = if key.project.is_default() { " ".to_owned() } else { format!(" --project {project} ") };
         let mut seen = BTreeSet::from([&key.object]);
+        // The job between a site and its database often has no problem of its own.
+        let workloads = members.iter().skip(1).filter_map(|effect| effect.workload.as_ref());
+        let workloads: Vec<ObjectRef> = workloads.map(|name| dependencies::workload(inputs.state, name)).collect();
         let objects = self.effects.iter().map(|effect| &effect.object).chain(members.iter().flat_map(|one| &one.affected));
+        let objects = objects.chain(&workloads);
         Incident {
             summary: self.title(felt, &causes),
             cause: first_line(if decisive.cause.is_empty() { &felt.cause } else { &decisive.cause }),

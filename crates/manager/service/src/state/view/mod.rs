@@ -97,6 +97,7 @@ pub fn record_containers(state: &ClusterState, record: &Record) -> Vec<ResourceC
         let stands_by = seen.state == InstanceState::NotReady
             && record.spec.floating_ip().is_some()
             && state.containers.get(name).is_some_and(|spec| spec.template.network == NetworkMode::Host);
+        let exit_code = seen.exit_code.filter(|_| seen.state == InstanceState::BackOff);
         Some(ResourceContainer {
             name: name.clone(),
             serves: serves(&seen) || stands_by,
@@ -104,7 +105,7 @@ pub fn record_containers(state: &ClusterState, record: &Record) -> Vec<ResourceC
             address: seen.address,
             state: seen.state,
             diagnosis: seen.diagnosis,
-            message: seen.message,
+            message: seen.message.or_else(|| exit_code.map(|code| format!("it has exited with code {code}"))),
         })
     };
     own.filter_map(|(name, _)| one(name)).collect()
