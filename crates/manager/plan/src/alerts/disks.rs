@@ -33,7 +33,7 @@ impl DiskTrend {
     }
 
     /// Returns the time until the disk is full. An alert that fires needs only growth over all samples, because a new leader has
-    /// few of them.
+    /// few of them. Samples from before a clean-up that has doubled the free space do not count for it.
     fn time_left(&self, is_firing: bool) -> Option<Span> {
         let last = self.0.last()?;
         let at_rate = |from: &DiskSample, to: &DiskSample| {
@@ -41,7 +41,8 @@ impl DiskTrend {
             u64::try_from(scaled.checked_div(from.free.0.checked_sub(to.free.0)?.into())?).ok().map(Span)
         };
         if is_firing {
-            return at_rate(self.0.first()?, last);
+            let cleaned = self.0.windows(2).rfind(|pair| pair[1].free.0 / 2 > pair[0].free.0).map(|pair| &pair[1]);
+            return at_rate(cleaned.or(self.0.first())?, last);
         }
         let before = |periods: u64| self.0.iter().rfind(|old| last.at.since(old.at).0 >= PERIOD.0 * periods);
         (0..PERIODS).try_fold(Span(0), |longest, back| Some(longest.max(at_rate(before(back + 1)?, before(back)?)?)))
@@ -157,5 +158,15 @@ mod tests {
         assert_eq!([false, true].map(|firing| problem(2, firing, |_| 890)), [None, Some("is nearly full")]);
         assert_eq!([false, true].map(|firing| problem(2, firing, |minute| 400 + minute * 2)), [None, Some("will soon be full")]);
         assert_eq!(problem(2, true, |_| 870), None);
+    }
+
+    #[test]
+    fn a_clean_up_ends_the_forecast_of_a_firing_alert() {
+        let (mut trend, mut found) = (DiskTrend::default(), Vec::new());
+        for (minute, used) in (0..).zip([100, 1_000, 400, 400, 450]) {
+            trend.record(Some(DiskSample { at: Timestamp(minute * 60_000), used: Bytes(used), free: Bytes(1_000 - used) }));
+            found.push(trend.problem(&AlertSettings::default(), true).map(|(what, _)| what));
+        }
+        assert_eq!(found, [None, Some("is full"), None, None, Some("will soon be full")]);
     }
 }

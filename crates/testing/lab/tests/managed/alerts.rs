@@ -93,8 +93,8 @@ fn a_database_that_answers_but_cannot_commit_is_reported() {
 fn a_database_without_a_free_connection_is_reported() {
     let lab = &quiet_cluster(1, &["postgresql", "mariadb"]);
     let engines = [
-        ("pg", "postgresql", 97, "psql -h 127.0.0.1 -U ann shop -c 'SELECT pg_sleep(150)'"),
-        ("my", "mysql", 151, "mariadb -h 127.0.0.1 -u ann -psecret -e 'DO SLEEP(150)'"),
+        ("pg", "postgresql", 97, "psql -h pg -U ann shop -c 'SELECT pg_sleep(150)'"),
+        ("my", "mysql", 151, "mariadb -h my -u ann -psecret -e 'DO SLEEP(150)'"),
     ];
     for (name, engine, limit, client) in engines {
         ok(lab, &format!("adddb {engine} s1 ann shop -n {name} -p secret"));
@@ -117,7 +117,8 @@ fn a_floating_ip_is_split_while_vrrp_is_blocked() {
         "add table ip test; add chain ip test raw { type filter hook prerouting priority -300; }; add rule ip test raw ip protocol 112 drop",
     );
     wait_for(lab, &["the floating IP of vip1 is split"]);
-    assert!(lab.roost(&["why", "vip1"]).stdout.contains("between s2 and s3"));
+    assert!(lab.roost(&["why", "vip1"]).assert_code(1).stdout.contains("several servers hold it: let VRRP"));
+    assert!(ok(lab, "alert show vip1").stdout.contains("between s2 and s3"));
     nft("delete table ip test");
     wait_for(lab, &[]);
 }

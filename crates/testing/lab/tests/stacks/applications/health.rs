@@ -10,8 +10,8 @@ use lab::{
 use nix::sys::signal::Signal;
 use std::time::Duration;
 
-/// BusyBox answers `/` with this script.
-const DOCKERFILE: &str = "FROM tiny\nCOPY --chmod=755 page /www/cgi-bin/index.cgi\nSTOPSIGNAL SIGKILL\n";
+/// BusyBox answers `/` with this script if there is no `index.html`.
+const DOCKERFILE: &str = "FROM tiny\nRUN rm /www/index.html\nCOPY --chmod=755 page /www/cgi-bin/index.cgi\nSTOPSIGNAL SIGKILL\n";
 /// A page that hangs once the instance has the file `/stuck`.
 const MAY_HANG: &str = "[ ! -e /stuck ] || sleep 600; text=fine";
 
