@@ -3,13 +3,14 @@
 use super::{action, administration::links, parts::link_button, workload_parts};
 use crate::context::Context;
 use api::{
-    Span,
+    Name, Span,
     alert::Condition,
     incident::{Incident, IncidentReport, PATH},
     object::ObjectKind,
     project::local_name,
     resource::Kind,
     stack::{StackMember, StackView},
+    view::ProblemKind,
 };
 use web::{Button, Notice, Text, Tone};
 
@@ -55,6 +56,11 @@ pub fn notice(cx: &Context, incident: &Incident) -> Notice {
     let tone = if incident.is_outage || incident.condition.is_critical() { Tone::Bad } else { Tone::Warning };
     let text = workload_parts::notice(tone, &incident.summary, &lines);
     Notice { code: incident.next_command.clone(), buttons: buttons(cx, incident), ..text }
+}
+
+/// Whether an incident about a site says all that is known about this problem of the workload behind it.
+pub fn explains(incident: &Incident, workload: &Name, problem: ProblemKind) -> bool {
+    incident.object.kind == ObjectKind::Site && incident.workload.as_ref() == Some(workload) && problem == ProblemKind::Failing
 }
 
 /// Names the incident's project in its notice, if the page shows all projects.

@@ -189,7 +189,15 @@ impl<'a> ClusterView<'a> {
             ObservedState::NoServer => true,
             ObservedState::Lost => wanted != Wanted::Run,
             ObservedState::Absent => wanted != Wanted::Run && !self.may_be_in_transit(placement),
-            _ => false,
+            _ => placement.wanted == Wanted::Stop && self.has_ended_on_failing_disk(placement),
         }
+    }
+
+    /// Whether only the files of an instance are left, and its server cannot delete them. The agent deletes them once it can, as
+    /// on a lost server that returns.
+    fn has_ended_on_failing_disk(&self, placement: &Placement) -> bool {
+        let report = self.server(&placement.server).and_then(|server| server.report).filter(|all| all.disk_problem().is_some());
+        let own = report.and_then(|all| all.instances.get(&placement.id));
+        own.is_some_and(|own| own.phase == Phase::Stopping && own.pid.is_none() && own.exit_code.is_some())
     }
 }

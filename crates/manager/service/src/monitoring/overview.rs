@@ -13,7 +13,7 @@ use api::{
         overview::{InstanceSummary, Overview, OverviewQuery, PAGE_ROWS, ServerOverview, WorkloadProblem},
     },
 };
-use plan::diagnosis::{self, Finding};
+use plan::diagnosis::{self, Finding, listed};
 use std::collections::{BTreeMap, HashMap};
 
 /// The most problems that are explained. An explanation may try a placement.
@@ -72,13 +72,23 @@ impl<'a> Survey<'a> {
             }
         }
         for (name, spec) in actor.scope.entries(&state.jobs) {
-            let found = diagnosis::of_job_visiting(state, spec, now, &mut |one, found| self.count(Owner::Job(name), one, found));
-            problems.extend(found.problem.filter(|_| spec.run.is_none()).map(|problem| (problem, name)));
+            let (owner, fails) = (Owner::Job(name), listed::job_fails(state, spec, now));
+            let found = diagnosis::of_job_visiting(state, spec, now, &mut |one, mut found| {
+                if fails {
+                    found.diagnosis = listed::instance(state, owner, one, found.diagnosis);
+                }
+                self.count(owner, one, found);
+            });
+            let problem = found.problem.or(fails.then_some(ProblemKind::Failing));
+            problems.extend(problem.filter(|_| spec.run.is_none()).map(|problem| (problem, name)));
         }
         for (name, plan) in actor.scope.entries(&state.container_plans) {
             let found = state.containers.get(name).map(|spec| diagnosis::of_container(state, spec, now));
-            let found = found.unwrap_or(Finding::in_state(InstanceState::Removing));
-            plan.placement.iter().for_each(|one| self.count(Owner::Container(name), one, found));
+            let mut found = found.unwrap_or(Finding::in_state(InstanceState::Removing));
+            if let Some(one) = &plan.placement {
+                found.diagnosis = listed::instance(state, Owner::Container(name), one, found.diagnosis);
+                self.count(Owner::Container(name), one, found);
+            }
             problems.extend(found.diagnosis.problem.map(|problem| (problem, name)));
         }
         problems.sort();

@@ -20,7 +20,7 @@ use api::{
     cluster::event::{Event, EventReason},
     collections::Order as _,
     incident::IncidentReport,
-    object::ObjectKind,
+    object::{ObjectKind, ObjectRef},
     operation::OperationView,
     project::local_name,
     stack::{StackBuild, StackView},
@@ -111,15 +111,13 @@ pub async fn show(cx: &Context, view: &StackView) -> Result<Page> {
     let mut top = stacks::add_incidents(cx, &mut page, view, &report);
     top.extend(git.map(Block::Notice));
     top.extend(stacks::notices(cx, view).await?);
-    // A job that fails only because of another object needs no explanation of its own.
-    let is_effect = |job: &JobView| {
-        report
-            .incidents
-            .iter()
-            .flat_map(|one| &one.affected)
-            .any(|one| one.kind == ObjectKind::Job && one.name == job.spec.name.as_str())
+    // A job that an incident explains needs no explanation of its own.
+    let is_unexplained = |job: &&JobView| {
+        let (name, Some(problem)) = (&job.spec.name, job.diagnosed().problem) else { return false };
+        let is_job = |object: &ObjectRef| object.kind == ObjectKind::Job && object.name == name.as_str();
+        !report.incidents.iter().any(|one| one.affected.iter().any(is_job) || incidents::explains(one, name, problem))
     };
-    if let Some(job) = jobs.iter().find(|job| job.diagnosed().problem.is_some() && view.operation.is_none() && !is_effect(job)) {
+    if let Some(job) = jobs.iter().find(is_unexplained).filter(|_| view.operation.is_none()) {
         top.extend(workload_parts::why(cx, status::job(job.diagnosed()).0, job.spec.name.as_str()).await);
     }
     top.push(facts(view, sites::urls(cx, &hosts).await?, &report));

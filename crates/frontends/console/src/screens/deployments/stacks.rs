@@ -93,8 +93,8 @@ pub fn add_buttons(cx: &Context, page: &mut Page, view: &StackView) {
     }
 }
 
-/// Returns the notices of a stack's incidents. An outage becomes the page's status. The first button is the rollback if the cause
-/// is in a job or a site, and otherwise leads to the cause.
+/// Returns the notices of a stack's incidents. An outage becomes the page's status. The first button is the rollback if there
+/// is one and the cause is in a job or a site, and otherwise leads to the cause.
 pub fn add_incidents(cx: &Context, page: &mut Page, view: &StackView, report: &IncidentReport) -> Vec<Block> {
     let own = incidents::of_stack(report, view);
     if let Some((tone, text)) =
@@ -102,8 +102,11 @@ pub fn add_incidents(cx: &Context, page: &mut Page, view: &StackView, report: &I
     {
         page.status = Some((tone, text.to_owned()));
     }
+    let can_undo = previous(&view.stack, view.stack.revision).is_some();
     match own.first().filter(|_| view.operation.is_none()) {
-        Some(first) if matches!(first.object.kind, ObjectKind::Job | ObjectKind::Site) => page.emphasise(&[UNDO.label]),
+        Some(first) if can_undo && matches!(first.object.kind, ObjectKind::Job | ObjectKind::Site) => {
+            page.emphasise(&[UNDO.label])
+        }
         Some(first) => drop(page.buttons.splice(..0, incidents::buttons(cx, first).into_iter().take(1))),
         None => {}
     }

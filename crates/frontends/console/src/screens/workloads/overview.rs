@@ -85,7 +85,8 @@ fn grouped_problems(cx: &Context, overview: &Overview, told: &[Incident]) -> Vec
     let tell = |incident: &Incident| {
         let mut notice = incidents::notice(cx, incident);
         // A workload's own explanation has its log lines, and the buttons for its kind of problem.
-        if let Some(cause) = overview.problems.iter().find(|one| is_cause(incident, one)) {
+        let adds = |one: &&WorkloadProblem| is_cause(incident, one) && !incidents::explains(incident, &one.name, one.kind);
+        if let Some(cause) = overview.problems.iter().find(adds) {
             let own = problem(cx, cause);
             notice.lines.extend(std::iter::once(own.title).chain(own.lines));
             (notice.code, notice.buttons) = (own.code, own.buttons);

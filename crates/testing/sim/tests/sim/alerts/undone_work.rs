@@ -3,17 +3,24 @@
 use super::{Inbox, MINUTE, SLEEP};
 use crate::{
     commands::{
-        harness::{advance, block_on, fails, ok, up, with_tiny, words},
+        harness::{Lab, advance, block_on, fails, ok, up, with_tiny, words},
         webhooks::Receiver,
     },
     data_operations::fixtures,
 };
+use driver::{DriverError, Runtime as _};
 use serde_json::json;
 use sim::{os::DiskFault, stand_ins::database::Engine};
 use std::{cell::Cell, rc::Rc, time::Duration};
 
 /// The time within which a disk or database that refuses writes must have its alert.
 const PROMISED: Duration = Duration::from_secs(90);
+
+/// Returns the overview's numbers of healthy instances and of workloads with problems.
+fn overview(lab: &Lab) -> [usize; 2] {
+    let all: api::view::overview::Overview = block_on(lab.cluster.root.get("/v1/overview")).unwrap();
+    [all.healthy, all.problem_count]
+}
 
 fn a_faulty_disk_is_reported_and_gets_no_work(fault: DiskFault, cause: &'static str) {
     with_tiny(2, move |lab| {
@@ -26,6 +33,7 @@ fn a_faulty_disk_is_reported_and_gets_no_work(fault: DiskFault, cause: &'static 
         let why = lab.roost(&words("why keeper")).stdout;
         assert!(why.contains("keeper has a problem") && why.contains("volume data on s2 cannot be written"), "{why}");
         assert!(ok(lab, "ls").stdout.contains("unhealthy"));
+        assert_eq!(overview(lab), [0, 1]);
         assert!(ok(lab, "volume list").stdout.contains("volume data on s2 cannot be written"));
         assert!(lab.roost(&words("why s2")).stdout.contains("roost server drain s2"));
         ok(lab, &format!("job add tiny 2 --name web -s spread {SLEEP}"));
@@ -48,6 +56,28 @@ fn a_read_only_disk_is_reported_and_gets_no_work() {
 #[test]
 fn a_frozen_disk_is_reported_and_gets_no_work() {
     a_faulty_disk_is_reported_and_gets_no_work(DiskFault::Frozen, "a write does not finish");
+}
+
+#[test]
+fn a_drain_does_not_wait_for_the_files_on_a_read_only_disk() {
+    for seconds_before_drain in [0, 30] {
+        with_tiny(2, move |lab| {
+            ok(lab, &format!("job add tiny 2 --name web -s spread {SLEEP}"));
+            let (server, old) = (lab.server("s2"), lab.instances_on("web", "s2")[0].id.unwrap());
+            server.machine.set_disk_fault(Some(DiskFault::ReadOnly));
+            server.fakes.runtime.faults.fail("remove", u32::MAX, DriverError::retryable("Read-only file system"));
+            advance(Duration::from_secs(seconds_before_drain));
+            ok(lab, "server drain s2 --timeout 1m");
+            assert_eq!(lab.instances_on("web", "s1").len(), 2);
+            let is_left = || server.fakes.runtime.observe().unwrap().iter().any(|pod| pod.id == old);
+            assert!(is_left());
+
+            server.machine.set_disk_fault(None);
+            server.fakes.runtime.faults.heal();
+            advance(MINUTE * 3);
+            assert!(!is_left());
+        });
+    }
 }
 
 #[test]
@@ -82,6 +112,7 @@ fn a_schedule_behind_a_hung_run_is_reported() {
         inbox.expect("firing", &["schedule_behind report"]);
         assert!(lab.roost(&words("why report")).stdout.contains("no run starts, because report-"));
         assert_eq!(lab.job("report").diagnosed().state, api::view::JobState::Failing);
+        assert_eq!(overview(lab)[1], 1);
         ok(lab, "job delete report");
         advance(MINUTE * 3);
         inbox.expect("resolved", &["schedule_behind report"]);
