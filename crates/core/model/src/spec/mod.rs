@@ -245,7 +245,7 @@ pub struct JobSpec {
     /// Whether the newest revision is rolled out without its guard, because it is a rollback.
     #[serde(default, skip_serializing_if = "is_default")]
     pub unguarded: bool,
-    /// The start of the upgrade that must not pass its first batch, because the new instances have not answered their sites' pages.
+    /// Holds an upgrade at its first batch until the new instances answer their sites' pages. The value is the upgrade's start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub awaits_pages: Option<Timestamp>,
     /// The verdict of a guard or of the sites' pages against the newest revision. The planner then rolls its upgrade back.

@@ -199,7 +199,7 @@ pub fn check_server_writable(state: &ClusterState, server: &Name) -> Result<()> 
     check_server_alive(state, server)?;
     let Some(problem) = state.disk_problem(server) else { return Ok(()) };
     let error = Error::not_placed(format!("the disk of {server} cannot be written: {}", problem.description()));
-    Err(error.hint("see: roost server list"))
+    Err(error.hint(format!("see: roost why {server}")))
 }
 
 /// Returns the error for an unknown server, with suggestions from the existing ones.

@@ -154,7 +154,7 @@ impl Graph<'_> {
         if let Spec::Db(db) = &record.spec { db.replica.as_ref().map(server) } else { None }
     }
 
-    /// Returns the key under which a project is told about an object's fault.
+    /// Returns the alert of an object's fault, as this project sees it. Each project has its own alert for a server's fault.
     fn fault_of(&self, object: &ObjectRef, project: ProjectId) -> Option<AlertKey> {
         let fault = self.faults.get(object).cloned();
         if object.kind != ObjectKind::Server {

@@ -141,7 +141,7 @@ fn routers<'a>(state: &'a ClusterState, record: &Record, vip: &'a Vip) -> BTreeM
     all.collect()
 }
 
-/// Returns the containers whose status shows who holds the floating IPs.
+/// Returns the keepalived containers, whose statuses show which servers hold the floating IPs.
 pub fn vrrp_containers(state: &ClusterState) -> Vec<Name> {
     vrrp_addresses(state).flat_map(|(record, vip)| routers(state, record, vip).into_values()).cloned().collect()
 }

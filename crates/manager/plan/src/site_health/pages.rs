@@ -214,7 +214,7 @@ impl PageBuilder<'_, '_> {
         }
     }
 
-    /// Whether the web server passes anybody's request for this route on.
+    /// Whether the route accepts a plain request from any address, without a login or the PROXY protocol.
     fn is_open(&self, route: &str) -> bool {
         let visitors = self.site.visitors_of(route);
         let has_list = [&visitors.allow, &visitors.deny].into_iter().flatten().any(|list| !list.is_empty());

@@ -14,7 +14,7 @@ use std::{
 /// The value of the boot clock when the first program starts, in milliseconds.
 const BOOT_MILLIS: u64 = 5_000;
 
-/// A fault of a disk that has free space.
+/// A way in which a simulated disk fails writes although it is not full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiskFault {
     ReadOnly,

@@ -1,4 +1,4 @@
-//! Tests whether databases can commit, and asks who holds each floating IP.
+//! Tests whether databases can commit, and finds the servers that hold each floating IP.
 
 use super::observer::answers;
 use crate::managed::managed_services::ManagedServices;
