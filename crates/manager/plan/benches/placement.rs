@@ -192,6 +192,7 @@ fn with_all_ready(mut state: ClusterState) -> ClusterState {
         awaits_bundle: false,
         last_crash: None,
         previous_start: None,
+        was_killed: false,
         containers: Default::default(),
     };
     let mut instances: BTreeMap<Name, BTreeMap<_, _>> =

@@ -171,8 +171,7 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 
 /// Returns whether `argv` starts an init system. Such a container has a terminal as its console and is stopped by a shutdown.
 pub fn is_init(argv: &[String]) -> bool {
-    let name = argv.first().and_then(|program| program.rsplit('/').next());
-    matches!(name, Some("init" | "systemd" | "linuxrc" | "openrc-init" | "runit-init"))
+    argv.first().is_some_and(|program| model::spec::system::is_init_program(program))
 }
 
 /// A host directory or file that is mounted into a container.

@@ -125,7 +125,7 @@ pub fn verdict(goal: Goal<'_>) -> Verdict {
 
 /// Returns how long one instance may take to replace another.
 pub fn allowance(template: &PodTemplate) -> Span {
-    sum(&[template.healthy_deadline, template.start_allowance(), template.drain_timeout, template.stop_grace])
+    sum(&[template.healthy_deadline, template.start_allowance(), template.drain_timeout, template.grace()])
 }
 
 fn sum(waits: &[Span]) -> Span {

@@ -197,6 +197,9 @@ pub struct InstanceReport {
     /// When the run before the one of `started` began. Its log lines are those between the two times.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous_start: Option<Timestamp>,
+    /// Whether the instance is a system container, and the last of its runs that ended was killed before it had shut down.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub was_killed: bool,
     /// The containers that have started in the current or last run. A pod of one container lists it only with a `last_exit`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub containers: BTreeMap<Name, ContainerReport>,

@@ -91,6 +91,9 @@ pub struct ContainerView {
     /// Whether the last run ended because a container was killed for lack of memory.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub oom_killed: bool,
+    /// Whether this is a system container, and the last of its runs that ended was killed before it had shut down.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub was_killed: bool,
     /// The number of restarts.
     pub restarts: u32,
     /// The job revision that the instance runs. It is 0 for a standalone container.

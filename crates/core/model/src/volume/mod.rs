@@ -91,7 +91,7 @@ pub struct Capabilities {
     pub snapshots: SnapshotCost,
     /// Whether the driver enforces a size limit.
     pub quota: bool,
-    /// Whether containers with a user namespace can mount the volume.
+    /// Whether the kernel can map the owners of the volume's files for a container with a user namespace.
     pub idmap: bool,
 }
 

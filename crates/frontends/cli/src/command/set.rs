@@ -50,6 +50,7 @@ impl SystemArgs {
             lxc: self.lxc.iter().map(|PairArg(key, value)| (key.clone(), value.clone())).collect(),
             autostart_order: self.autostart_order,
             autostart_delay: self.autostart_delay.unwrap_or_default(),
+            clone_id: None,
         }
     }
 }

@@ -230,6 +230,7 @@ fn instance_report(phase: Phase, health: Health) -> InstanceReport {
         awaits_bundle: false,
         last_crash: None,
         previous_start: None,
+        was_killed: false,
         containers: Default::default(),
     }
 }

@@ -616,6 +616,7 @@ pub fn report(phase: Phase, health: Health) -> InstanceReport {
         awaits_bundle: false,
         last_crash: None,
         previous_start: None,
+        was_killed: false,
         containers: Default::default(),
     }
 }

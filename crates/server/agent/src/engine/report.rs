@@ -103,6 +103,7 @@ fn instance(state: &State, id: InstanceId, pod: &Pod, now: Instant) -> InstanceR
         awaits_bundle: !pod.is_up() && pod.awaits_bundle(),
         last_crash: pod.record.last_crash.clone(),
         previous_start: pod.record.previous_start,
+        was_killed: pod.was_killed(),
         containers: status
             .filter(|_| state.desired(id).is_some_and(|told| lists_containers(told.template)))
             .map(|status| containers::reports(&pod.record, &pod.checks, status))
@@ -184,6 +185,20 @@ mod tests {
     #[tokio::test]
     async fn a_kill_for_lack_of_memory_is_reported_after_the_run() {
         assert_eq!(instance_report(&state(Wanted::Run, Some(PodState::Stopped))).unwrap().starved, 1);
+    }
+
+    #[tokio::test]
+    async fn the_kill_of_a_system_is_reported_until_its_next_run_ends() {
+        let was_killed = |kind, exit_code: Option<i32>, earlier: bool| {
+            let mut state = state(Wanted::Run, Some(if exit_code.is_some() { PodState::Stopped } else { PodState::Running }));
+            let pod = state.pods.get_mut(&InstanceId(7)).unwrap();
+            (pod.record.kind, pod.record.was_killed) = (kind, earlier);
+            let status = pod.status.as_mut().unwrap();
+            (status.exit_code, status.oom_killed) = (exit_code, false);
+            instance_report(&state).unwrap().was_killed
+        };
+        assert!(was_killed(ContainerKind::System, Some(137), false) && was_killed(ContainerKind::System, None, true));
+        assert!(!was_killed(ContainerKind::System, Some(0), true) && !was_killed(ContainerKind::App, Some(137), false));
     }
 
     #[tokio::test]

@@ -170,6 +170,7 @@ impl Action {
             disposable: told.pod.disposable,
             pre_stop: super::lifecycle::pre_stop_hooks(told.template),
             previous_start: pod.status.as_ref().and_then(|status| status.started).or(pod.record.previous_start),
+            was_killed: pod.was_killed(),
             last_crash: pod.record.last_crash.clone().filter(|_| !asked),
             independent_containers: told.template.independent_containers,
             restart_pause: told.template.restart_pause,

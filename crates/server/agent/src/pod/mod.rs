@@ -24,7 +24,7 @@ use crate::{
 };
 use base::backoff::Backoff;
 use driver::runtime::{PodState, PodStatus};
-use model::{network::dataplane::ExtraLink, primitives::quantity::Timestamp, report::Crash};
+use model::{network::dataplane::ExtraLink, primitives::quantity::Timestamp, report::Crash, spec::ContainerKind};
 use std::{
     mem::{Discriminant, discriminant},
     path::PathBuf,
@@ -36,6 +36,8 @@ use tokio::{
     time::Instant,
 };
 
+/// The exit code of a run that SIGKILL ended.
+const KILLED: i32 = 137;
 /// The restart backoff is reset after a run that lasted at least this long.
 const STABLE_RUN_TIME: Duration = Duration::from_secs(10);
 /// The initial and maximum delay before an exited program is restarted.
@@ -261,6 +263,14 @@ impl Pod {
     /// Returns whether the pod is running or frozen.
     pub fn is_up(&self) -> bool {
         self.status.as_ref().is_some_and(|status| status.state != PodState::Stopped)
+    }
+
+    /// Returns whether the pod is a system container, and the last of its runs that ended was killed before it had shut down.
+    pub fn was_killed(&self) -> bool {
+        match self.status.as_ref().filter(|status| status.exit_code.is_some()) {
+            Some(ended) => self.record.kind == ContainerKind::System && ended.exit_code == Some(KILLED) && !ended.oom_killed,
+            None => self.record.was_killed,
+        }
     }
 
     /// Returns the time since the current run started.

@@ -16,7 +16,7 @@ pub struct Package {
     /// A program or path whose presence shows that the package is installed, on any distribution.
     pub file: &'static str,
     /// The services that Debian would start on installation, and that must be masked: nftables flushes all rules, lxc-net takes
-    /// 10.0.3.0/24, and bird takes the BGP port.
+    /// 10.0.3.0/24, and bird takes the BGP port. The service lxcfs is not needed, because each system container has its own.
     pub services: &'static [&'static str],
     need: Need,
 }
@@ -38,6 +38,8 @@ pub const PACKAGES: &[Package] = &[
         services: &["lxc.service", "lxc-net.service", "lxc-monitord.service"],
         need: Need::Optional,
     },
+    Package { name: "lxcfs", file: "lxcfs", services: &["lxcfs.service"], need: Need::Optional },
+    Package { name: "bindfs", file: "bindfs", services: &[], need: Need::Optional },
     Package { name: "mmdebstrap", file: "mmdebstrap", services: &[], need: Need::Optional },
     Package { name: "git", file: "git", services: &[], need: Need::Optional },
     Package { name: "restic", file: "restic", services: &[], need: Need::Optional },

@@ -179,6 +179,7 @@ fn empty_view() -> ContainerView {
         started: None,
         exit_code: None,
         oom_killed: false,
+        was_killed: false,
         restarts: 0,
         revision: 0,
         publish: Vec::new(),
@@ -218,6 +219,7 @@ fn apply_placement(state: &ClusterState, view: &mut ContainerView, placement: &P
         view.started = report.started;
         view.exit_code = report.exit_code;
         view.oom_killed = report.exit_code.is_some() && report.starved > 0;
+        view.was_killed = report.was_killed;
         view.restarts = report.restarts;
         view.limits_in_force = report.limits.first().cloned();
     }

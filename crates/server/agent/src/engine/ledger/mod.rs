@@ -130,6 +130,9 @@ pub struct PodRecord {
     /// When the run before the latest one started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous_start: Option<model::Timestamp>,
+    /// Whether the run before the latest one was of a system container, and was killed before it had shut down.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub was_killed: bool,
     /// Whether the containers of the latest run restart by themselves. An older agent starts no pod in that way.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub independent_containers: bool,
@@ -191,6 +194,7 @@ impl PodRecord {
             last_crash: None,
             pre_stop: BTreeMap::new(),
             previous_start: None,
+            was_killed: false,
             independent_containers: false,
             restart_pause: None,
             containers: BTreeMap::new(),

@@ -64,6 +64,7 @@ fn view(assignment: &Assignment, id: InstanceId, told: &Desired<'_>, report: Ins
         started: report.started,
         exit_code: report.exit_code,
         oom_killed: report.exit_code.is_some() && report.starved > 0,
+        was_killed: report.was_killed,
         restarts: report.restarts,
         revision: 0,
         publish: told.template.publish.clone(),
