@@ -103,6 +103,11 @@ impl Action {
         }
     }
 
+    /// Whether this action ended a system container by killing it. `before` is its state before the request.
+    fn had_to_kill(self, before: &ContainerView, view: &ContainerView) -> bool {
+        matches!(self, Self::Stop | Self::Restart) && before.exit_code.is_none() && view.was_killed
+    }
+
     fn expected_state_status(self, before: &ContainerView, view: &ContainerView) -> WaitState {
         match self {
             _ if view.is_server_lost() => WaitState::Unreachable(readiness::server_unreachable(view)),
@@ -182,6 +187,11 @@ async fn apply_action(client: &Client, order: &BatchAction<'_>, change: &ChangeA
             progress::wait_until(client, WaitOptions { name: target, path: &watch, timeout: change.timeout.duration() }, judge)
                 .await,
         )?;
+        if let Some((Some(view), _)) = &reached
+            && verb.had_to_kill(&before, view)
+        {
+            message::note(&format!("warning: {target} was killed, because it did not shut down in time; -t gives it longer"));
+        }
         if let (Some((view, _)), Action::Start | Action::Restart) = (reached, verb) {
             progress::wait_for_health(client, view.as_ref()).await?;
         }

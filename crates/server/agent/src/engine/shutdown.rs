@@ -18,7 +18,7 @@ pub fn begin(ctx: &Arc<AgentContext>) -> usize {
         return shutdown.remaining();
     }
     let running = state.pods.iter().filter(|(_, pod)| is_running(pod));
-    let grace = |id, pod: &Pod| state.desired(id).map_or(pod.record.grace, |told| told.grace()).duration();
+    let grace = |id, pod: &Pod| state.desired(id).map_or(pod.record.grace, |told| told.standing_grace()).duration();
     let shutdown = Shutdown::plan(state.assignment.clone(), &running.map(|(id, pod)| (*id, grace(*id, pod))).collect_map());
     let pods = state.shutdown.insert(shutdown).remaining();
     state.pods.unsettle_all();

@@ -318,8 +318,8 @@ impl State {
             (step @ Step::Stop(_), _) => step,
             (_, Some(PodState::Frozen)) if has_to_stop => Step::Freeze(false),
             // A task is not started again, and must not count as completed.
-            (_, Some(PodState::Running)) if has_to_stop && told.pod.once => Step::Interrupt(told.grace()),
-            (_, Some(PodState::Running)) if has_to_stop => Step::StopForRestart(told.grace()),
+            (_, Some(PodState::Running)) if has_to_stop && told.pod.once => Step::Interrupt(told.standing_grace()),
+            (_, Some(PodState::Running)) if has_to_stop => Step::StopForRestart(told.standing_grace()),
             (step, _) => step,
         }
     }

@@ -151,7 +151,7 @@ impl Action {
         let record = PodRecord {
             display: told.pod.display.clone(),
             kind: container_kind(told.template)?,
-            grace: told.grace(),
+            grace: told.standing_grace(),
             asked: Some(told.pod.restarts),
             starts: pod.record.starts,
             asked_at: if asked { pod.record.starts } else { pod.record.asked_at },

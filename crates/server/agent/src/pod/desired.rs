@@ -25,7 +25,13 @@ impl Desired<'_> {
 
     /// Returns the grace period for stopping the pod.
     pub fn grace(&self) -> Span {
-        self.pod.grace.unwrap_or(self.template.stop_grace)
+        self.pod.grace.unwrap_or_else(|| self.template.grace())
+    }
+
+    /// Returns the grace period for a stop that no command has asked for, as at a shutdown of the server. The assignment keeps the
+    /// time of the last stop or restart, which must not cut a system's later shutdowns short.
+    pub fn standing_grace(&self) -> Span {
+        if self.template.boots_system() { self.template.grace() } else { self.grace() }
     }
 
     /// Returns the pod's restart policy, which is that of its first container.

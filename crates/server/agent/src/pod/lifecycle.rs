@@ -34,7 +34,7 @@ pub fn configure(run: &mut PodRun, told: Desired<'_>) -> Result<(), DriverError>
             non_root: template.non_root,
             temporary_volumes: template.temporary_volumes,
             temporary_root: template.temporary_root,
-            stop_grace: Some(told.grace()),
+            stop_grace: Some(told.standing_grace()),
             restart: told.template.independent_containers.then(|| own_policy(told, template)),
             termination_log: template.termination_log.clone(),
             pid_namespace: None,

@@ -104,6 +104,7 @@ pub fn request_stop(stop_signal: i32, main: i32) -> bool {
             signal(main, libc::SIGUSR1);
             return false;
         }
+        Some(StopMethod::Signal(number)) if !accepts_signal(main, number) => return false,
         Some(StopMethod::Signal(number)) => signal(main, number),
         None => signal(main, stop_signal),
     }

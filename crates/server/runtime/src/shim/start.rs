@@ -74,8 +74,8 @@ pub struct Container {
     pub killed_externally: bool,
     /// The signal that asks the container to stop.
     pub stop_signal: i32,
-    /// Whether the container could not receive the last stop request, as when a system container is still booting.
-    pub stop_undelivered: bool,
+    /// The init process of a system container that has received the stop request.
+    pub stop_receiver: Option<i32>,
     /// The path of the container's cgroup.
     pub cgroup: String,
     pub log: Log,
@@ -100,6 +100,16 @@ impl Container {
         match self.kind {
             ContainerKind::System if self.main != self.child => lxc::init::find_init(self.child),
             _ => Some(self.main),
+        }
+    }
+
+    /// Asks a system container to shut down, unless its current init has the request already. An init that is still booting cannot
+    /// receive it, and one that is rebooting does not pass it on to the next, so the caller repeats this until the exit.
+    pub fn request_shutdown(&mut self) {
+        let is_new = |main: &i32| self.stop_receiver != Some(*main) && !lxc::init::same_program(self.child, *main);
+        let Some(main) = self.main().filter(is_new) else { return };
+        if lxc::init::request_stop(self.stop_signal, main) {
+            self.stop_receiver = Some(main);
         }
     }
 
@@ -285,7 +295,7 @@ fn start_container(setup: &ContainerSetup<'_>, listener: BorrowedFd<'_>) -> Resu
         fatal_signal: None,
         killed_externally: false,
         stop_signal: container.stop_signal,
-        stop_undelivered: false,
+        stop_receiver: None,
         cgroup: setup.cgroup(),
         log,
         outputs,

@@ -46,7 +46,7 @@ async fn until(
 
 fn time_limit(job: &JobView, grace: Option<Span>) -> Duration {
     let template = &job.spec.template;
-    let waits = [grace.unwrap_or(template.stop_grace), template.start_allowance()];
+    let waits = [grace.unwrap_or(template.grace()), template.start_allowance()];
     waits.iter().map(|wait| wait.duration()).fold(MARGIN, Duration::saturating_add)
 }
 

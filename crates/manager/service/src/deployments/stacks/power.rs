@@ -160,7 +160,7 @@ impl Stacks {
             Ok(())
         });
         stopped.await?;
-        let periods = jobs.iter().map(|job| grace.unwrap_or(job.template.stop_grace).duration());
+        let periods = jobs.iter().map(|job| grace.unwrap_or(job.template.grace()).duration());
         let limit = periods.fold(STOP_MARGIN, Duration::saturating_add);
         let ended =
             self.cluster.wait_for(|cached| jobs.iter().all(|job| !power::is_active(&cached.state, &job.name)).then_some(()));

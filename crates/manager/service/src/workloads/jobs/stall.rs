@@ -66,7 +66,7 @@ fn limit(job: &JobView) -> Duration {
     let template = plan::template_of(spec, job.active_revision()).unwrap_or(&spec.template);
     // The instance that is stopped may be of any revision.
     let all = spec.history.iter().map(|past| &past.template).chain([&spec.template]);
-    let stop = all.map(|one| Span(one.drain_timeout.0.saturating_add(one.stop_grace.0))).max().unwrap_or_default();
+    let stop = all.map(|one| Span(one.drain_timeout.0.saturating_add(one.grace().0))).max().unwrap_or_default();
     let waits =
         [template.healthy_deadline, template.start_allowance(), spec.update.monitor_time(template), spec.update.interval, stop];
     waits.into_iter().chain([spec.update.min_ready]).map(Span::duration).fold(MARGIN, Duration::saturating_add)

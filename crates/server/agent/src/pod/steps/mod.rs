@@ -215,7 +215,7 @@ fn drain_step(told: Desired<'_>, observed: &Observed<'_>) -> Step {
 pub fn shutdown_step(told: Desired<'_>, observed: &Observed<'_>) -> Step {
     let has_clients = !told.pod.once && told.pod.power == Power::On;
     let step = if has_clients { drain_step(told, observed) } else { stop_step(observed, told.grace()) };
-    if let Step::Stop(grace) = step { Step::Interrupt(grace) } else { step }
+    if matches!(step, Step::Stop(_)) { Step::Interrupt(told.standing_grace()) } else { step }
 }
 
 fn power_off_step(told: Desired<'_>, observed: &Observed<'_>) -> Step {
@@ -240,7 +240,7 @@ fn power_on_step(told: Desired<'_>, observed: &Observed<'_>) -> Step {
             if observed.needs_restart
                 || needs_restart_for_files(told, observed.record) && !told.pod.keeps_files && !told.pod.once =>
         {
-            Step::StopForRestart(told.template.stop_grace)
+            Step::StopForRestart(told.template.grace())
         }
         (Some(PodState::Running), _) if observed.link != LinkState::Ready && observed.bridge => Step::Link,
         // This case comes first, because a container that has not started can receive neither new limits nor file notifications.

@@ -137,7 +137,7 @@ impl EventLoop<'_> {
         let layout = CgroupLayout::cached();
         let mut turns = self.pod.running(self.task).turns();
         turns.retain(|_, turn| matches!(turn, StartState::Ended { .. }));
-        let oom_kill = layout.as_ref().ok().and_then(|layout| self.oom_kill(layout));
+        let oom_kill = layout.as_ref().ok().filter(|_| !self.killed).and_then(|layout| self.oom_kill(layout));
         let record = ExitRecord {
             turns,
             started: Some(self.pod.started),
@@ -160,7 +160,7 @@ impl EventLoop<'_> {
     /// of the container whose exit prevented the start, but never 0. `lxc-start` does not pass on a system container's exit
     /// status, so its code is 0 unless the shim killed it.
     pub(super) fn exit_code(&self) -> i32 {
-        if self.killed && self.task.pod.containers.iter().any(|c| c.kind == ContainerKind::System) {
+        if self.killed {
             return KILLED;
         }
         if let Some(refusal) = &self.start_failure {
@@ -213,7 +213,9 @@ impl EventLoop<'_> {
         if let Some(refusal) = &self.start_failure {
             return Some(refusal.message.clone());
         }
-        let (name, code) = self.first_exit.as_ref()?;
+        let Some((name, code)) = &self.first_exit else {
+            return self.killed.then(|| "it was killed, because it did not shut down in time".to_owned());
+        };
         Some(if self.task.pod.containers.iter().any(|container| container.init_container && container.name == *name) {
             format!("init container {name} ended with exit code {code}, so the others were not started")
         } else {

@@ -42,7 +42,7 @@ const BOOT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum size in bytes of a readiness notification, and the line in it that reports readiness (sd_notify(3)).
 const READY_BYTES: usize = 4096;
 const READY: &[u8] = b"READY=1";
-/// The interval at which the stop request is repeated to a system container that could not receive it.
+/// The interval at which the stop request is repeated to a system container whose init lacks it.
 const STOP_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// Maximum poll timeout in milliseconds while a partial line waits to be logged. The limit is needed because the line's due time
 /// is on the wall clock, which can jump.
@@ -80,7 +80,7 @@ pub struct EventLoop<'a> {
     signals: SignalFd,
     outputs: Vec<Output>,
     clients: Vec<Client>,
-    /// The time at which the stop request is repeated to containers that could not receive it.
+    /// The time at which the stop request is repeated to system containers.
     stop_retry_at: Option<Instant>,
     /// The time at which the remaining containers are killed.
     kill_at: Option<Instant>,
@@ -91,6 +91,7 @@ pub struct EventLoop<'a> {
     /// The error of a container that waited for its dependencies and then failed to start.
     start_failure: Option<StartFailure>,
     stopping: bool,
+    /// Whether a system container was killed at the end of the grace period.
     killed: bool,
     /// Whether the shim received SIGTERM while a container ran. The run then ends without an exit record.
     interrupted: bool,
@@ -319,26 +320,25 @@ impl<'a> EventLoop<'a> {
         }
     }
 
-    /// Sends each running container its stop request. With `retry`, only containers that could not receive the last request get
-    /// it. Sidecars get it once the other containers have exited.
+    /// Sends each running container its stop request. With `retry`, only system containers whose init lacks it get it. Sidecars get
+    /// it once the other containers have exited.
     fn request_stop(&mut self, retry: bool) {
         let is_last = self.pod.has_only_sidecars_left();
-        for container in self.pod.containers.iter_mut().filter(|c| c.exit_code.is_none() && (c.stop_undelivered || !retry)) {
-            let Some(main) = container.main().filter(|_| is_last || !container.sidecar) else { continue };
+        for container in self.pod.containers.iter_mut().filter(|c| c.exit_code.is_none() && (is_last || !c.sidecar)) {
             match container.kind {
-                ContainerKind::System => container.stop_undelivered = !lxc::init::request_stop(container.stop_signal, main),
+                ContainerKind::System => container.request_shutdown(),
+                ContainerKind::App if retry => {}
                 ContainerKind::App => {
                     // SAFETY: the call takes only integers, and the process is our child.
-                    unsafe { libc::kill(main, container.stop_signal) };
+                    unsafe { libc::kill(container.main, container.stop_signal) };
                 }
             }
         }
-        self.stop_retry_at = self
-            .pod
-            .containers
-            .iter()
-            .any(|c| c.stop_undelivered && c.exit_code.is_none())
-            .then(|| base::env::instant() + STOP_RETRY_INTERVAL);
+        self.stop_retry_at = self.has_running_system().then(|| base::env::instant() + STOP_RETRY_INTERVAL);
+    }
+
+    fn has_running_system(&self) -> bool {
+        self.pod.containers.iter().any(|c| c.kind == ContainerKind::System && c.exit_code.is_none())
     }
 
     /// Asks all containers to stop and sets the kill deadline. If there is already a deadline, the earlier one applies. The shim
@@ -380,7 +380,7 @@ impl<'a> EventLoop<'a> {
         if self.kill_at.is_some_and(|at| base::env::instant() >= at) {
             self.signal(None, libc::SIGKILL);
             self.kill_lxc_monitors();
-            self.killed = true;
+            self.killed |= self.has_running_system();
             self.thaw();
             self.kill_at = Some(base::env::instant() + KILL_RETRY_INTERVAL);
         }
