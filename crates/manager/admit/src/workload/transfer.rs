@@ -76,6 +76,7 @@ pub fn draft(state: &ClusterState, source: &ContainerSpec, request: &TransferReq
 fn spec_for_copy(mut spec: ContainerSpec, shared: &[String], created: Timestamp) -> ContainerSpec {
     let template = Arc::make_mut(&mut spec.template);
     template.publish.clear();
+    template.mark_as_clone(created);
     template.naming.aliases.clear();
     template.stack.iter_mut().for_each(|scope| scope.names.clear());
     network_attach::clear_addresses(template);

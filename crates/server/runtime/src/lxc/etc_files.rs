@@ -69,7 +69,7 @@ fn read_state(path: &Path) -> Result<FileState> {
 }
 
 /// Replaces a file atomically, by writing a temporary file in the same directory and renaming it. Symlinks are not followed.
-fn replace(path: &Path, text: &str, owner: u32) -> std::io::Result<()> {
+pub fn replace(path: &Path, text: &str, owner: u32) -> std::io::Result<()> {
     let new = path.with_extension("roost-new");
     match fs::remove_file(&new) {
         Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),

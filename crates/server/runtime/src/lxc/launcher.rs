@@ -4,7 +4,7 @@
 //! ID-mapped layers, copies of the mounts in an accessible place, and a `/sys` for the pod's network. The container joins the
 //! user namespace that owns its network namespace, if there is one, so that its root can use raw sockets and a firewall.
 
-use super::{LXC_PATH, config, etc_files, init, require_tool};
+use super::{LXC_PATH, clone_identity, config, etc_files, init, require_tool};
 use crate::{
     Error, Result,
     cgroup::{
@@ -85,6 +85,7 @@ fn prepare_command(setup: &ContainerSetup<'_>, streams: &Streams, program: &Seal
     let user = user::lookup(directory.as_fd(), &container.user, &[])?;
     let owner = if shifted.is_some() { idmap::FIRST_HOST_ID } else { 0 };
     etc_files::write(directory.as_fd(), &setup.task.pod, owner, &paths.last_hostname())?;
+    container.system.clone_id.map(|id| clone_identity::renew(directory.as_fd(), id, owner, &lxc)).transpose()?;
     let mut mounts = mount_points::create_data_dirs(directory.as_fd(), container, owner, &user)?;
     mounts.extend(create::bind_mounts(container)?);
     crate::rootfs::subpath::pin(&mut mounts, &paths.subpaths())?;

@@ -156,6 +156,7 @@ impl ClonePlan {
         let mut template = subject.template.as_ref().clone();
         // A host port can route to only one container, so the original keeps its ports.
         template.publish.clear();
+        template.mark_as_clone(now());
         admit::network_attach::clear_addresses(&mut template);
         let mut volumes = BTreeMap::new();
         for container in &mut template.containers {
