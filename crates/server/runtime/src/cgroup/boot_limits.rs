@@ -39,12 +39,14 @@ impl BootLimits<'_> {
         let mut all = Vec::new();
         for (controller, file, value) in &self.settings {
             let Some(own) = self.layout.hierarchy(controller).map(|root| root.join(self.cgroup)) else { continue };
-            let is_shown = self.layout.is_v2() && nested::INNER_LIMITS.contains(file);
+            // On v1 the cpuset of `inner` does not follow its parent's.
+            let is_shown = if self.layout.is_v2() { nested::INNER_LIMITS.contains(file) } else { *controller == "cpuset" };
             all.extend(is_shown.then(|| (own.join(nested::INNER).join(file), value.clone())));
             all.push((own.join(file), value.clone()));
         }
         if !self.layout.is_v2() {
-            // The memory limit is refused while it exceeds the limit on memory plus swap, which comes after it.
+            // The memory limit is refused while it exceeds the limit on memory plus swap, which comes after it. So is a
+            // cpuset of `inner` that exceeds its parent's.
             all.extend_from_within(..);
         }
         all.extend(block_io::system_writes(self.layout, self.cgroup, self.disks)?);

@@ -105,6 +105,12 @@ pub fn initial_settings(layout: &CgroupLayout, limits: &Limits) -> Vec<Setting> 
     settings(layout, limits).into_iter().filter(|setting| setting.0 == "pids" || !none.contains(setting)).collect()
 }
 
+/// Returns the settings that turn a new cgroup with any earlier limits into the cgroup `path` with these. All cores come first,
+/// because the earlier limits may have a cpuset.
+pub fn replacing_settings(layout: &CgroupLayout, path: &str, limits: &Limits) -> Vec<Setting> {
+    parent_cores(layout, path).map(|cores| ("cpuset", CPUS_FILE, cores)).into_iter().chain(settings(layout, limits)).collect()
+}
+
 /// Applies the limits to a new cgroup. Fails if a required controller is missing.
 pub fn apply_initial(layout: &CgroupLayout, path: &str, limits: &Limits) -> Result<()> {
     check(layout, limits)?;

@@ -25,7 +25,8 @@ impl Engine {
             limits::apply(layout, &cgroup, new)?;
             block_io::update(layout, &cgroup, &container.limits.disks, &new.disks)?;
             if container.kind == ContainerKind::System {
-                let at_boot = BootLimits { layout, cgroup: &cgroup, settings: limits::settings(layout, new), disks: &new.disks };
+                let settings = limits::replacing_settings(layout, &cgroup, new);
+                let at_boot = BootLimits { layout, cgroup: &cgroup, settings, disks: &new.disks };
                 at_boot.save(&paths.container(&container.name).lxc())?;
             }
             container.limits = new.clone();

@@ -4,7 +4,7 @@
 //! ID-mapped layers, copies of the mounts in an accessible place, and a `/sys` for the pod's network. The container joins the
 //! user namespace that owns its network namespace, if there is one, so that its root can use raw sockets and a firewall.
 
-use super::{LXC_PATH, clone_identity, config, etc_files, init, require_tool};
+use super::{LXC_PATH, clone_identity, config, etc_files, init, lxcfs, require_tool};
 use crate::{
     Error, Result,
     cgroup::{
@@ -75,6 +75,7 @@ fn prepare_command(setup: &ContainerSetup<'_>, streams: &Streams, program: &Seal
     rootfs::unshare_mounts()?;
     let lxc = paths.lxc();
     create_private_dir(&lxc)?;
+    lxcfs::start(&lxc)?;
     let userns = if container.user_namespace { mount_network_owner(&setup.task.pod.netns, &lxc)? } else { None };
     let space = container.user_namespace.then(idmap::create_namespace).transpose()?;
     let shifted = space.as_ref().map(OwnedFd::as_fd);

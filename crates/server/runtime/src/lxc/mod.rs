@@ -6,14 +6,18 @@ mod attach;
 pub mod attach_helper;
 mod clone_identity;
 mod config;
+mod cores;
 mod etc_files;
 mod fstab;
+mod fuse_server;
 pub mod init;
 pub mod launcher;
+mod lxcfs;
 mod security_options;
 
 use crate::{Error, Options, Result, engine::Engine};
-use driver::runtime::{Adjust, ExecHandle, PodChanged, PodRun, PodStatus, Runtime, RuntimeInfo};
+use cores::Cores;
+use driver::runtime::{Adjust, ExecHandle, PodChanged, PodRun, PodState, PodStatus, Runtime, RuntimeInfo};
 use model::{
     InstanceId, Name,
     primitives::quantity::Span,
@@ -25,13 +29,27 @@ use std::path::{Path, PathBuf};
 /// Runs system containers.
 pub struct Lxc {
     engine: Engine,
+    cores: Cores,
 }
 
 impl Lxc {
     /// Creates the runtime and watches the pods that are already running. `changed` is called whenever a pod exits or is found to
     /// have exited.
     pub fn new(options: Options, changed: PodChanged) -> Result<Self> {
-        Ok(Self { engine: Engine::new(options, ContainerKind::System, changed)? })
+        let (engine, cores) = (Engine::new(options, ContainerKind::System, changed)?, Cores::default());
+        let running = engine.observe()?.into_iter().filter(|status| status.state != PodState::Stopped);
+        for pod in running.filter_map(|status| engine.last_run(status.id)) {
+            for container in &pod.containers {
+                // The saved limits have the cores that the container runs on, so none are offered.
+                cores.bind(pod.id, &container.name, &container.limits, &[]);
+            }
+        }
+        Ok(Self { engine, cores })
+    }
+
+    /// Returns a container's limits with the cores that it is to run on.
+    fn with_cores(&self, id: InstanceId, container: &Name, limits: &Limits) -> Limits {
+        self.cores.bind(id, container, limits, &cores::usable(self.engine.shape()))
     }
 }
 
@@ -56,14 +74,19 @@ impl Runtime for Lxc {
                 Error::text(format!("instance {} has application containers: LXC runs only system containers", pod.id)).into()
             );
         }
-        Ok(self.engine.ensure(pod)?)
+        let mut pod = pod.clone();
+        for container in &mut pod.containers {
+            container.limits = self.with_cores(pod.id, &container.name, &container.limits);
+        }
+        Ok(self.engine.ensure(&pod)?)
     }
 
     fn stop(&self, id: InstanceId, grace: Span) -> driver::Result<PodStatus> {
-        Ok(self.engine.stop(id, grace)?)
+        Ok(self.engine.stop(id, grace).inspect(|_| self.cores.release(id))?)
     }
 
     fn remove(&self, id: InstanceId) -> driver::Result<()> {
+        self.cores.release(id);
         Ok(self.engine.remove(id)?)
     }
 
@@ -98,7 +121,8 @@ impl Adjust for Lxc {
     }
 
     fn set_limits(&self, id: InstanceId, limits: &[(Name, Limits)]) -> driver::Result<()> {
-        Ok(self.engine.update_limits(id, limits)?)
+        let bound: Vec<_> = limits.iter().map(|(name, limits)| (name.clone(), self.with_cores(id, name, limits))).collect();
+        Ok(self.engine.update_limits(id, &bound)?)
     }
 
     fn mark_healthy(&self, id: InstanceId, healthy: &Name) -> driver::Result<PodStatus> {
@@ -109,7 +133,7 @@ impl Adjust for Lxc {
 /// The `lxcpath` passed to the LXC tools. LXC stores nothing there for Roost, but root in the container must be able to enter it.
 const LXC_PATH: &str = "/run";
 
-/// Finds an LXC program in the standard binary directories.
+/// Finds a program in the standard binary directories.
 fn find_tool(name: &str) -> Option<PathBuf> {
     ["/usr/bin", "/usr/local/bin"].iter().map(|directory| Path::new(directory).join(name)).find(|path| path.exists())
 }
