@@ -113,6 +113,7 @@ fn pod(id: InstanceId, layer: &Path) -> Result<PodRun, Box<dyn Error>> {
             mounts: Vec::new(),
             volumes: Vec::new(),
             user_volumes: Vec::new(),
+            mapped_volumes: Vec::new(),
             limits: Limits::default(),
             stop_signal: libc::SIGTERM,
             user_namespace: false,

@@ -49,6 +49,7 @@ fn findings() -> Vec<Finding> {
             either(machine::has_program("restic"), "restic is installed", "install the package restic"),
         ),
     ];
+    out.extend(system_container_findings().into_iter().filter(|_| has("lxc")));
     if root {
         let network = agent::network();
         let fact = network.as_ref().err().map_or_else(|| "netlink answers".to_owned(), |error| error.details.join(", "));
@@ -56,6 +57,17 @@ fn findings() -> Vec<Finding> {
     }
     out.extend(store_findings());
     out
+}
+
+/// Checks the FUSE servers that system containers use.
+fn system_container_findings() -> [Finding; 2] {
+    [("limits in /proc", "lxcfs"), ("shares in systems", "bindfs")].map(|(what, program)| {
+        match (machine::has_program(program), std::path::Path::new("/dev/fuse").exists()) {
+            (true, true) => finding(true, false, what, format!("{program} is installed")),
+            (true, false) => finding(false, false, what, "load the kernel module fuse"),
+            (false, _) => finding(false, false, what, format!("install the package {program}")),
+        }
+    })
 }
 
 /// Checks etcd, which only members need, and a member's copy of the store.

@@ -15,13 +15,12 @@ pub fn check_mountable(state: &ClusterState, template: &PodTemplate) -> Result<(
 /// Rejects a template that cannot mount this volume.
 pub fn check_volume_mountable(volume: &Volume, template: &PodTemplate) -> Result<()> {
     let name = &volume.name;
-    let is_shifted = |one: &ContainerTemplate| {
-        one.user_namespace || one.kind == ContainerKind::System && !one.system.privileged && !one.rights.privileged
-    };
+    // For a system container, the runtime maps the owners where the kernel cannot.
+    let is_shifted = |one: &ContainerTemplate| one.user_namespace && one.kind == ContainerKind::App;
     if !volume.capabilities().idmap && template.containers.iter().any(is_shifted) {
         let word = volume.storage.driver.as_str();
         return Err(Error::usage(format!(
-            "volume {name} has the driver {word}, which a container with a user namespace cannot mount"
+            "volume {name} has the driver {word}, which an application container with a user namespace cannot mount"
         )));
     }
     if volume.replication.is_some() && template.shared.pid {

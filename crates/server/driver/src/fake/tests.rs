@@ -26,6 +26,7 @@ fn pod(id: InstanceId) -> PodRun {
         mounts: Vec::new(),
         volumes: Vec::new(),
         user_volumes: Vec::new(),
+        mapped_volumes: Vec::new(),
         limits: Limits::default(),
         stop_signal: 15,
         user_namespace: false,

@@ -174,6 +174,7 @@ mod tests {
             mounts: vec![MountRun { subpath: None, source: "/srv/my data".into(), target: "/data".to_owned(), read_only: true }],
             volumes: Vec::new(),
             user_volumes: Vec::new(),
+            mapped_volumes: Vec::new(),
             limits: Limits { memory: Some(Bytes(256 << 20)), cpu: Some(Cpu(500)), pids: Some(200), ..Limits::default() },
             stop_signal: 37,
             user_namespace: false,

@@ -4,7 +4,7 @@
 //! ID-mapped layers, copies of the mounts in an accessible place, and a `/sys` for the pod's network. The container joins the
 //! user namespace that owns its network namespace, if there is one, so that its root can use raw sockets and a firewall.
 
-use super::{LXC_PATH, clone_identity, config, etc_files, init, lxcfs, require_tool};
+use super::{LXC_PATH, bindfs, clone_identity, config, etc_files, init, lxcfs, require_tool};
 use crate::{
     Error, Result,
     cgroup::{
@@ -185,6 +185,10 @@ fn stage(setup: &ContainerSetup<'_>, space: &OwnedFd, places: &mut MountSources)
     let own_sys = setup.paths().sysfs();
     create_private_dir(&own_sys)?;
     mount_sysfs(&setup.task.pod.netns, &own_sys)?;
+    let volumes = &setup.container().mapped_volumes;
+    for (number, mount) in places.mounts.iter_mut().enumerate().filter(|(_, mount)| volumes.contains(&mount.target)) {
+        bindfs::map_if_needed(mount, space.as_fd(), &setup.paths().lxc().join(format!("volume-{number}")))?;
+    }
     let mut stage = StagingArea::new();
     stage.copy(&places.root)?;
     stage.copy(&own_sys)?;

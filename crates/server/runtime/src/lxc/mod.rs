@@ -4,6 +4,7 @@
 
 mod attach;
 pub mod attach_helper;
+mod bindfs;
 mod clone_identity;
 mod config;
 mod cores;

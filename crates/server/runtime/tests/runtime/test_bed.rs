@@ -108,6 +108,7 @@ impl TestBed {
             mounts: Vec::new(),
             volumes: Vec::new(),
             user_volumes: Vec::new(),
+            mapped_volumes: Vec::new(),
             limits: Limits::default(),
             stop_signal: libc::SIGTERM,
             user_namespace: false,

@@ -105,6 +105,7 @@ fn container_run(
         },
         volumes: config.volumes.iter().chain(&template.volumes).cloned().collect(),
         user_volumes: user_volumes(template),
+        mapped_volumes: mapped_volumes(template),
         limits: template.limits.clone(),
         stop_signal: stop_signal::stop_signal(template.tuning.stop_signal.as_ref().unwrap_or(&config.stop_signal))?,
         user_namespace: template.user_namespace || is_unprivileged_system(template),
@@ -246,6 +247,12 @@ pub fn mount_run(mount: &Mount, volumes: &Path) -> MountRun {
 fn user_volumes(template: &model::spec::ContainerTemplate) -> Vec<String> {
     let is_owned = |mount: &&Mount| template.owns_volumes && !mount.read_only && !mount.source.starts_with('/');
     template.mounts.iter().filter(is_owned).map(|mount| mount.target.clone()).collect()
+}
+
+/// Returns the targets of an unprivileged system container's named volumes.
+fn mapped_volumes(template: &ContainerTemplate) -> Vec<String> {
+    let is_mapped = |mount: &&Mount| is_unprivileged_system(template) && !mount.source.starts_with('/');
+    template.mounts.iter().filter(is_mapped).map(|mount| mount.target.clone()).collect()
 }
 
 #[cfg(test)]

@@ -136,6 +136,7 @@ fn pod_run(pod: &Pod<'_>, way: BuildNamespace, command: &Command<'_>, prepared: 
         mounts: prepared.mounts.clone(),
         volumes: Vec::new(),
         user_volumes: Vec::new(),
+        mapped_volumes: Vec::new(),
         limits: commands.limits.clone(),
         stop_signal: libc::SIGTERM,
         user_namespace: false,

@@ -19,6 +19,7 @@ fn container() -> ContainerRun {
         mounts: Vec::new(),
         volumes: Vec::new(),
         user_volumes: Vec::new(),
+        mapped_volumes: Vec::new(),
         limits: Limits { memory: Some(Bytes(64 << 20)), cpu: Some(Cpu(500)), pids: None, ..Limits::default() },
         stop_signal: 15,
         user_namespace: false,
