@@ -205,10 +205,10 @@ fn write(layout: &CgroupLayout, path: &str, (controller, file, value): &Setting)
     let own = root.join(path).join(file);
     if matches!(*file, CPUS_FILE | MEMS_FILE) && matches!(layout, CgroupLayout::V1 { .. }) {
         // A system container runs in the child cgroup `inner`. On v1 the child's cpuset does not follow its parent's but must be
-        // a subset of it, so both are written.
+        // a subset of it, so both are written. The parent first gains the new members, because the sets may be disjoint.
         let inner = root.join(path).join(nested::INNER).join(file);
         if inner.exists() {
-            let _ = std::fs::write(&own, value);
+            let _ = std::fs::read_to_string(&own).and_then(|held| std::fs::write(&own, format!("{},{value}", held.trim())));
             std::fs::write(inner, value).map_err(|error| (*file, error))?;
         }
     }

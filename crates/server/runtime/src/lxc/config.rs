@@ -29,6 +29,8 @@ pub struct RenderInput<'a> {
     pub seccomp: &'a Path,
     /// The bind mounts, with sources that `lxc-start` can access.
     pub mounts: &'a [MountRun],
+    /// The mount entries that cover files in `/proc` and `/sys` with those of lxcfs.
+    pub lxcfs_mounts: &'a [String],
     /// A prepared `/sys` to bind-mount instead of letting LXC mount one.
     pub sys: Option<&'a Path>,
     /// The pty for the container's console. If `None`, the first process inherits the streams of `lxc-start`.
@@ -97,7 +99,7 @@ fn lines<'a>(input: &RenderInput<'a>, own: &'a [(String, String)]) -> Vec<(&'a s
     all.extend(input.ready.map(|name| ("lxc.environment", format!("NOTIFY_SOCKET=@{name}"))));
     all.extend(container.env.iter().map(|entry| ("lxc.environment", entry.clone())));
     all.extend(own.iter().map(|(key, value)| (key.as_str(), value.clone())));
-    all.extend(mounts(input).into_iter().map(|entry| ("lxc.mount.entry", entry)));
+    all.extend(input.lxcfs_mounts.iter().cloned().chain(mounts(input)).map(|entry| ("lxc.mount.entry", entry)));
     if container.read_only {
         all.push(("lxc.rootfs.options", "ro".to_owned()));
     }
@@ -111,6 +113,9 @@ fn lines<'a>(input: &RenderInput<'a>, own: &'a [(String, String)]) -> Vec<(&'a s
 fn isolation(input: &RenderInput<'_>) -> Vec<(&'static str, String)> {
     let nesting = input.container.system.nesting;
     let mut all = vec![("lxc.include", format!("{LXC_CONFIG_DIR}/common.conf"))];
+    // The package lxcfs adds these hooks. LXC would run the first among the server's files with the container's `PATH` and other
+    // variables, and the second delays each stop.
+    all.extend(["lxc.hook.mount", "lxc.hook.post-stop"].map(|hook| (hook, String::new())));
     if input.container.user_namespace {
         all.push(("lxc.include", format!("{LXC_CONFIG_DIR}/userns.conf")));
         all.push(("lxc.cap.drop", security_options::DROPPED_BY_DEFAULT.to_owned()));
@@ -203,6 +208,7 @@ mod tests {
             userns: container.user_namespace.then_some(Path::new("/run/roost/pods/7/c/main/lxc/userns")),
             seccomp: Path::new("/run/roost/pods/7/c/main/lxc/seccomp"),
             mounts: &container.mounts,
+            lxcfs_mounts: &["/var/lib/lxcfs/proc/meminfo proc/meminfo none bind,optional 0 0".to_owned()],
             sys: container.user_namespace.then_some(Path::new("/mnt/1")),
             console: container.user_namespace.then_some(Path::new("/dev/pts/7")),
             ready: container.user_namespace.then_some("roost-1"),

@@ -49,8 +49,8 @@ pub fn usable(layout: &CgroupLayout) -> Vec<usize> {
     }
 }
 
-/// Returns the least loaded cores for a limit of `cpu` thousandths, or `None` if it needs all. The `held` cores come first, because
-/// cgroups v1 refuses to change a nested cpuset to one that is neither a subset nor a superset.
+/// Returns the least loaded cores for a limit of `cpu` thousandths, or `None` if it needs all. The `held` cores come first, so
+/// that a change of the limits moves no program without need.
 fn choose(cpu: u32, usable: &[usize], held: &[usize], others: &[&Limits]) -> Option<String> {
     let count = cpu.div_ceil(CORE).max(1) as usize;
     if count >= usable.len() {

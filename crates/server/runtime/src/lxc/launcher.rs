@@ -75,7 +75,7 @@ fn prepare_command(setup: &ContainerSetup<'_>, streams: &Streams, program: &Seal
     rootfs::unshare_mounts()?;
     let lxc = paths.lxc();
     create_private_dir(&lxc)?;
-    lxcfs::start(&lxc)?;
+    let lxcfs_mounts = lxcfs::start(&lxc)?;
     let userns = if container.user_namespace { mount_network_owner(&setup.task.pod.netns, &lxc)? } else { None };
     let space = container.user_namespace.then(idmap::create_namespace).transpose()?;
     let shifted = space.as_ref().map(OwnedFd::as_fd);
@@ -114,6 +114,7 @@ fn prepare_command(setup: &ContainerSetup<'_>, streams: &Streams, program: &Seal
         userns: userns.as_deref(),
         seccomp: &seccomp,
         mounts: &places.mounts,
+        lxcfs_mounts: &lxcfs_mounts,
         sys: places.sys.as_deref(),
         console: console.as_deref(),
         ready: console.is_some().then_some(name.as_str()),

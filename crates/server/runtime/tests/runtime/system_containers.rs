@@ -99,3 +99,28 @@ fn a_changed_limit_survives_a_reboot() {
     bed.until_logged(pod.id, "once");
     assert_eq!(crate::limits::visible_memory_limit(&bed, pod.id), 128);
 }
+
+#[test]
+fn proc_and_nproc_follow_the_limits() {
+    let bed = TestBed::new(ContainerKind::System);
+    let limits = |megabytes: u64, cpu: Option<u32>| model::spec::Limits {
+        memory: Some(model::Bytes(megabytes << 20)),
+        cpu: cpu.map(model::Cpu),
+        ..Default::default()
+    };
+    let mut pod = with_init(&bed, INITTAB);
+    pod.containers[0].limits = limits(64, Some(1000));
+    // No program of the server may be needed in the container's `PATH`.
+    pod.containers[0].env = vec!["PATH=/opt/bin".to_owned()];
+    bed.rt().ensure(&pod).unwrap();
+    bed.until_logged(pod.id, "up");
+    let script = "PATH=/bin; echo $(awk '/^MemTotal/ { print $2 / 1024 }' /proc/meminfo) $(nproc)";
+    let shown = |script: &str| bed.exec(pod.id, &["/bin/sh", "-c", script]).1;
+    assert_eq!([shown(script), shown("/bin/grep -c ^processor /proc/cpuinfo")], ["64 1\n", "1\n"]);
+    bed.rt().set_limits(pod.id, &[(pod.containers[0].name.clone(), limits(128, None))]).unwrap();
+    let unbound = format!("128 {}\n", std::thread::available_parallelism().unwrap());
+    assert_eq!(shown(script), unbound);
+    bed.exec(pod.id, &["/bin/reboot"]);
+    until("the second boot", || bed.log(pod.id, "main").iter().filter(|line| *line == "up").count() == 2);
+    assert_eq!(shown(script), unbound);
+}
