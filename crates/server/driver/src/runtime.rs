@@ -116,8 +116,8 @@ pub struct ContainerRun {
     /// The targets of the mounts whose directories are given to the program's user if they are empty and belong to root.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub user_volumes: Vec<String>,
-    /// The targets of a system container's mounts whose owners must be mapped, even if the kernel cannot do that for their file
-    /// system. Other mounts of such a file system show the server's ids.
+    /// The targets of a system container's mounts whose owners must be mapped even on NFS or FUSE, where the kernel cannot
+    /// do that. Other mounts of these file systems show the server's ids.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub mapped_volumes: Vec<String>,
     /// Resource limits, enforced by cgroups.

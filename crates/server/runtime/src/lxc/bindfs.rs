@@ -19,6 +19,7 @@ use driver::runtime::MountRun;
 use nix::{
     mount::{MntFlags, MsFlags, umount2},
     sched::{CloneFlags, setns},
+    sys::statfs::{FUSE_SUPER_MAGIC, NFS_SUPER_MAGIC, statfs},
     unistd::{chdir, pivot_root},
 };
 use std::{
@@ -31,9 +32,14 @@ use std::{
 /// The name of the volume in the root directory of bindfs.
 const VOLUME: &str = "volume";
 
-/// Replaces a mount's source by a bindfs mount below `directory`, unless the kernel can map it with `userns`. The caller must have one
-/// thread and a private mount namespace, and must exit after an error.
+/// Replaces the source of an NFS or FUSE mount by a bindfs mount below `directory`, unless the kernel can map it with `userns`. The
+/// caller must have one thread and a private mount namespace, and must exit after an error.
 pub fn map_if_needed(mount: &mut MountRun, userns: BorrowedFd<'_>, directory: &Path) -> Result<()> {
+    let kind = statfs(&mount.source).map_err(|e| Error::io("examine", &mount.source, e))?.filesystem_type();
+    // A local volume that the kernel cannot map already holds files with the server's ids, which must keep their owners.
+    if kind != NFS_SUPER_MAGIC && kind != FUSE_SUPER_MAGIC {
+        return Ok(());
+    }
     let source = sys::clone_mount(&mount.source, false)?;
     if sys::change_mount(source.as_fd(), &MountChange { set: 0, userns: Some(userns) }).is_ok() {
         return Ok(());

@@ -3,7 +3,10 @@
 //! They are children of the process that becomes `lxc-start`, and the kernel kills them when it exits. They therefore outlive the
 //! agent and a reboot of the container, and need no clean-up. Their mounts exist only in that process's mount namespace.
 
-use crate::{Error, Result, sys};
+use crate::{
+    Error, Result,
+    sys::{self, procfs},
+};
 use std::{
     os::unix::process::CommandExt as _,
     path::{Path, PathBuf},
@@ -39,4 +42,14 @@ pub fn start(command: &mut Command, served: &Path) -> Result<()> {
     }
     let _ = server.kill().and_then(|()| server.wait());
     Err(Error::Retryable(format!("{} did not mount its file system in time", program.display())))
+}
+
+/// Kills the servers of the `lxc-start` process `monitor`. A process whose request a FUSE server has taken waits for the answer even
+/// after SIGKILL, so a container cannot end while its bindfs waits for an unreachable share.
+pub fn kill_all(monitor: i32) {
+    let inside = procfs::nested_children(monitor);
+    for server in procfs::children(monitor).into_iter().filter(|child| !inside.contains(child)) {
+        // SAFETY: the call takes only integers.
+        unsafe { libc::kill(server, libc::SIGKILL) };
+    }
 }

@@ -10,7 +10,7 @@ mod config;
 mod cores;
 mod etc_files;
 mod fstab;
-mod fuse_server;
+pub mod fuse_server;
 pub mod init;
 pub mod launcher;
 mod lxcfs;

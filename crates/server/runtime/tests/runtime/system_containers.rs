@@ -4,8 +4,9 @@ use crate::{
     console::ConsoleClient,
     test_bed::{TestBed, until},
 };
-use driver::runtime::{PodRun, PodState};
+use driver::runtime::{MountRun, PodRun, PodState};
 use model::{primitives::quantity::Span, spec::ContainerKind};
+use std::{os::unix::fs::MetadataExt as _, path::PathBuf};
 
 /// Returns a pod whose first process is busybox's init, with `table` as its `/etc/inittab`.
 fn with_init(bed: &TestBed, table: &str) -> PodRun {
@@ -123,4 +124,34 @@ fn proc_and_nproc_follow_the_limits() {
     bed.exec(pod.id, &["/bin/reboot"]);
     until("the second boot", || bed.log(pod.id, "main").iter().filter(|line| *line == "up").count() == 2);
     assert_eq!(shown(script), unbound);
+}
+
+/// A FUSE mount that stands for a pool. Dropping it unmounts it.
+struct FuseMount(PathBuf);
+
+impl Drop for FuseMount {
+    fn drop(&mut self) {
+        let _ = nix::mount::umount2(&self.0, nix::mount::MntFlags::MNT_DETACH);
+    }
+}
+
+#[test]
+fn a_volume_on_fuse_stores_the_owners_that_the_container_sees() {
+    let bed = TestBed::new(ContainerKind::System);
+    let [data, pool] = ["data", "pool"].map(|name| bed.dir.path().join(name));
+    [&data, &pool].into_iter().for_each(|directory| std::fs::create_dir(directory).unwrap());
+    crate::test_bed::run("bindfs", &[data.to_str().unwrap(), pool.to_str().unwrap()]);
+    let pool = FuseMount(pool);
+    let mut pod =
+        bed.pod("cd /v; touch root web; chown 33:44 web; stat -c %u:%g root web; touch /ro/no 2>/dev/null || echo refused");
+    let container = &mut pod.containers[0];
+    container.user_namespace = true;
+    for (target, read_only) in [("/v", false), ("/ro", true)] {
+        container.mounts.push(MountRun { subpath: None, source: pool.0.clone(), target: target.to_owned(), read_only });
+        container.mapped_volumes.push(target.to_owned());
+    }
+    bed.run(&pod);
+    assert_eq!(bed.log(pod.id, "main"), ["0:0", "33:44", "refused"]);
+    let owners = ["root", "web"].map(|name| data.join(name).metadata().map(|file| (file.uid(), file.gid())).unwrap());
+    assert_eq!(owners, [(0, 0), (33, 44)]);
 }

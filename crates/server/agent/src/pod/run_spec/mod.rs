@@ -249,9 +249,9 @@ fn user_volumes(template: &model::spec::ContainerTemplate) -> Vec<String> {
     template.mounts.iter().filter(is_owned).map(|mount| mount.target.clone()).collect()
 }
 
-/// Returns the targets of an unprivileged system container's named volumes.
+/// Returns the targets of a system container's named volumes.
 fn mapped_volumes(template: &ContainerTemplate) -> Vec<String> {
-    let is_mapped = |mount: &&Mount| is_unprivileged_system(template) && !mount.source.starts_with('/');
+    let is_mapped = |mount: &&Mount| template.kind == ContainerKind::System && !mount.source.starts_with('/');
     template.mounts.iter().filter(is_mapped).map(|mount| mount.target.clone()).collect()
 }
 

@@ -63,6 +63,17 @@ fn a_missing_command_is_an_error_except_for_a_system_container() {
 }
 
 #[test]
+fn only_the_named_volumes_of_a_system_container_are_mapped() {
+    let mut own = template(None, None);
+    own.mounts = [("media", "/media"), ("/srv/nas", "/nas")]
+        .map(|(source, target)| Mount { source: source.to_owned(), target: target.to_owned(), ..Mount::default() })
+        .into();
+    assert!(mapped_volumes(&own).is_empty());
+    own.kind = ContainerKind::System;
+    assert_eq!(mapped_volumes(&own), ["/media"]);
+}
+
+#[test]
 fn environment_is_overridden_in_place_and_added_at_the_end() {
     let mut own = template(None, None);
     own.env = BTreeMap::from([("A".to_owned(), "mine".to_owned()), ("NEW".to_owned(), "x=y".to_owned())]);

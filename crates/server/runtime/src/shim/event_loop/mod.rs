@@ -386,12 +386,17 @@ impl<'a> EventLoop<'a> {
         }
     }
 
-    /// Kills `lxc-start` itself for system containers that have no init process to kill, as during a reboot.
+    /// Kills `lxc-start` itself for system containers that have no init process to kill, as during a reboot. A container that has
+    /// survived an earlier SIGKILL loses its FUSE servers.
     fn kill_lxc_monitors(&self) {
         let running = self.pod.containers.iter().filter(|c| c.exit_code.is_none());
-        for container in running.filter(|c| c.kind == ContainerKind::System && c.main().is_none()) {
-            // SAFETY: the call takes only integers. The process is our child and has not been reaped.
-            unsafe { libc::kill(container.child, libc::SIGKILL) };
+        for container in running.filter(|c| c.kind == ContainerKind::System) {
+            if container.main().is_none() {
+                // SAFETY: the call takes only integers. The process is our child and has not been reaped.
+                unsafe { libc::kill(container.child, libc::SIGKILL) };
+            } else if self.killed {
+                lxc::fuse_server::kill_all(container.child);
+            }
         }
     }
 }
