@@ -193,6 +193,21 @@ fn a_system_that_was_shut_down_from_inside_stays_off_unless_it_is_in_a_job() {
 }
 
 #[test]
+fn a_system_gets_the_time_of_a_stop_command_only_for_that_stop() {
+    use model::spec::system::SHUTDOWN_GRACE;
+    let mut template = testing::template();
+    template.stop_grace = model::spec::default_grace();
+    let first = &mut template.containers[0];
+    (first.kind, first.entrypoint, first.command) = (ContainerKind::System, None, None);
+    let stop = |grace| {
+        case(|c| (c.template, c.run, c.pod.power, c.pod.grace) = (template.clone(), Some(PodState::Running), Power::Off, grace)).0
+    };
+    assert_eq!([None, Some(Span::seconds(3))].map(stop), [SHUTDOWN_GRACE, Span::seconds(3)].map(Step::Stop));
+    let pod = PodAssignment { grace: Some(Span::seconds(3)), ..testing::pod("c1", 5) };
+    assert_eq!(Desired { pod: &pod, template: &template, file_sources: &BTreeMap::new() }.standing_grace(), SHUTDOWN_GRACE);
+}
+
+#[test]
 fn after_the_pause_it_is_started() {
     let step = case(|c| {
         c.template.containers[0].restart = Restart::Always;

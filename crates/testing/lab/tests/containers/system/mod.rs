@@ -13,6 +13,8 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(600);
 /// The first host user and group id that container ids are mapped to.
 const FIRST_MAPPED_ID: u32 = 100_000;
+/// The machine ID in the image `small`.
+const MACHINE_ID: &str = "0123456789abcdef0123456789abcdef\n";
 
 fn exec(lab: &Lab, name: &str, command: &[&str]) -> lab::Output {
     lab.roost(&[&["exec", name, "--"], command].concat())
@@ -96,6 +98,8 @@ fn limits_hold_and_change(lab: &Lab) {
     assert_eq!(take("150M"), 137, "killed for lack of memory");
     lab.ok(&["set", "c1", "--memory", "400M", "--cpu", "1"]);
     assert_eq!(take("250M"), 0);
+    let shown = exec(lab, "c1", &["sh", "-c", "echo $(grep MemTotal /proc/meminfo) $(nproc) $(getconf _NPROCESSORS_ONLN)"]);
+    assert_eq!(shown.text(), "MemTotal: 409600 kB 1 1");
     let many = "for i in $(seq 300); do sleep 20 & done; echo never";
     let out = exec(lab, "c1", &["sh", "-c", many]);
     assert!(out.code != 0 && !out.stdout.contains("never"), "{out}");
@@ -178,11 +182,12 @@ fn privileged_containers_and_rejected_lxc_options() {
 /// Checks a system container whose image does not specify a stop signal.
 fn a_small_init_shuts_down_and_keeps_its_files(lab: &Lab) {
     let table = "::respawn:/bin/sleep 600\n::shutdown:/bin/echo going down\n";
-    lab.import("small", RootFs::tiny().dir("sbin").link("sbin/init", "/bin/busybox").file("etc/inittab", table));
+    let root = RootFs::tiny().dir("sbin").link("sbin/init", "/bin/busybox").file("etc/inittab", table);
+    lab.import("small", root.file("etc/machine-id", MACHINE_ID));
     lab.ok(&["run", "-d", "--type", "system", "s2:small", "small"]);
     let sh = |name: &str, script: &str| exec(lab, name, &["/bin/sh", "-c", script]).assert_code(0).stdout;
     sh("small", "cd /etc && echo 192.0.2.7 added >> hosts && /bin/busybox cp hosts new && /bin/busybox mv new hosts");
-    lab.ok(&["stop", "small"]);
+    assert!(!lab.ok(&["stop", "small"]).stderr.contains("killed"));
     assert_eq!(lab.container("small").exit_code, Some(0), "it was not killed");
     assert!(lab.ok(&["logs", "small"]).stdout.contains("going down"));
     // Check the host name files in both the original container and its clone.
@@ -195,6 +200,12 @@ fn a_small_init_shuts_down_and_keeps_its_files(lab: &Lab) {
         assert!(said.contains("192.0.2.7 added") && said.contains(&format!("{address}\t{name}\n")), "{said}");
         assert_eq!(said.matches("small").count(), if name == "small" { 3 } else { 0 }, "{said}");
     }
+    let [original, own] = ["small", "twin"].map(|name| sh(name, "cat /etc/machine-id"));
+    assert!(original == MACHINE_ID && own != original && own.len() == original.len(), "{original} {own}");
+    // Without any time to shut down, the system is killed.
+    let out = lab.ok(&["restart", "-t", "0", "twin"]);
+    assert!(out.stderr.contains("twin was killed"), "{out}");
+    assert_eq!(sh("twin", "cat /etc/machine-id"), own);
 }
 
 #[test]
@@ -213,4 +224,21 @@ fn system_containers_start_in_order_after_a_reboot() {
     let at = |name: &str| lab.container(name).started.unwrap();
     assert!(at("second").since(at("first")) >= api::Span::seconds(3), "{:?} {:?}", at("first"), at("second"));
     assert!(at("second") <= at("last"));
+}
+
+#[test]
+#[ignore = "long: starts GlusterFS and MooseFS"]
+fn system_containers_share_the_files_of_pools_with_application_containers() {
+    use lab::command_line::{ok, script, words};
+    let lab = &Lab::with_tiny(3);
+    for driver in ["gluster", "moosefs"] {
+        let parts = ["s1", "s2", "s3"].map(|server| format!("{server}:{}/{driver}-{server}", lab.files().display())).join(" ");
+        lab.command(&words(&format!("pool add {driver} {driver} {parts}"))).timeout(TIMEOUT * 3).run().assert_code(0);
+        ok(lab, &format!("volume add on-{driver} --source {driver}"));
+        let write = "cd /v; echo one >root; echo two >user; busybox chown 1000:1000 user";
+        ok(lab, &format!("run -d --name box-{driver} --type system --server s1 -v on-{driver}:/v tiny -- /bin/sleep 600"));
+        script(lab, &format!("exec box-{driver}"), write);
+        let read = "cd /v; cat root user; busybox stat -c %u:%g root user";
+        assert_eq!(script(lab, &format!("run --rm --server s2 -v on-{driver}:/v tiny"), read), "one\ntwo\n0:0\n1000:1000\n");
+    }
 }
