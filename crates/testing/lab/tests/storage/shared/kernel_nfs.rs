@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{TIMEOUT, fails, ok, script, words};
 use lab::{Lab, Vm};
-use std::process::Command;
+use std::{os::unix::fs::MetadataExt as _, process::Command};
 
 #[test]
 #[ignore = "long: runs a cluster under emulation"]
@@ -71,6 +71,70 @@ fn check_kernel_server(lab: &Lab) {
     wait_for_health(lab, "docs", is_healthy);
     assert!(!run_on(lab, "s2", "exportfs").stdout.contains("10.200.0.1"));
     run_on(lab, "s2", "rpc.nfsd 0").assert_code(0);
+}
+
+/// The kinds of containers that write to the share. Each container is named after its kind.
+const KINDS: [&str; 2] = ["app", "system"];
+/// Writes numbered files to `/v`, and prints the name of each that is flushed. A failed write prints its error instead.
+const NUMBERED_WRITER: &str = "trap exit TERM; i=0; while :; do i=$((i+1)); name=$KIND-$i
+error=$(echo $name | dd of=/v/$name conv=fsync 2>&1) && echo $name || echo $error; sleep 0.5; done";
+
+#[test]
+#[ignore = "long: runs a cluster under emulation"]
+fn both_kinds_of_containers_write_through_a_restart_of_the_shares_server() {
+    if std::env::var_os(lab::IN_VM_ENV).is_none() {
+        let own = std::env::current_exe().unwrap();
+        let out = Vm::new().run(&[
+            own.to_str().unwrap(),
+            "both_kinds_of_containers_write",
+            "--ignored",
+            "--nocapture",
+            "--color=never",
+        ]);
+        assert!(out.stdout.contains("1 passed"), "{out}");
+        return;
+    }
+    // The machine's own file systems can be neither exported nor ID-mapped, as a system container's layers must be.
+    let disks = "busybox modprobe -a fuse loop crc32c_generic ext4; for place in /srv /var/lib/roost-sandbox; do
+        disk=/run/${place##*/}.disk; mkfs.ext4 -q $disk 2G; mount -o loop $disk $place; done";
+    assert!(Command::new("sh").args(["-ec", disks]).status().unwrap().success());
+    let lab = &Lab::with_tiny(2);
+    lab.command(&words("addshare media s2 /srv/media")).timeout(TIMEOUT * 2).run().assert_code(0);
+    ok(lab, "share media s1");
+    assert!(run_on(lab, "s1", "cat /proc/mounts").stdout.contains("/run/roost/mounts/media nfs4"));
+    for kind in KINDS {
+        script(lab, &format!("run -d --name {kind} --type {kind} -e KIND={kind} --server s1 -v media:/v tiny"), NUMBERED_WRITER);
+    }
+    KINDS.into_iter().for_each(|kind| assert_keeps_writing(lab, kind));
+    fault(lab, "kill", "s2");
+    wait_for_health(lab, "media", |health| health.mounted.is_empty());
+    fault(lab, "start", "s2");
+    wait_for_health(lab, "media", is_healthy);
+    KINDS.into_iter().for_each(|kind| assert_keeps_writing(lab, kind));
+    // A system container can be removed while it waits for the share.
+    fault(lab, "cut", "s2");
+    wait_for_health(lab, "media", |health| health.mounted.is_empty());
+    ok(lab, "rm -f system");
+    lab::eventually(TIMEOUT, "bindfs has ended", || {
+        lab.processes("s1").iter().all(|process| process.argv.first().is_none_or(|program| !program.ends_with("/bindfs")))
+    });
+    fault(lab, "heal", "s2");
+    assert_keeps_writing(lab, "app");
+}
+
+/// Waits for further writes of a container. Asserts that it has run all along, that no write has failed, and that each file is on the
+/// disk of the share's server and belongs to root.
+#[track_caller]
+fn assert_keeps_writing(lab: &Lab, name: &str) {
+    let log = || ok(lab, &format!("logs {name}")).stdout;
+    let before = log().lines().count();
+    lab::eventually(TIMEOUT * 2, "the container writes", || log().lines().count() > before + 1);
+    for (number, line) in (1..).zip(log().lines()) {
+        assert_eq!(line, format!("{name}-{number}"));
+        let file = std::path::Path::new("/srv/media").join(line);
+        assert_eq!((std::fs::read_to_string(&file).unwrap().trim(), file.metadata().unwrap().uid()), (line, 0));
+    }
+    assert_eq!(lab.container(name).restarts, 0);
 }
 
 const NFS_MANIFESTS: &str = "
