@@ -27,6 +27,9 @@ macro_rules! kinds {
         }
 
         impl OperationKind {
+            /// The kinds whose target is a backup. Their results list the outcomes that they put into its status.
+            pub const OF_BACKUPS: [Self; 4] = [Self::Backup, Self::BackupProof, Self::BackupMaintenance, Self::Restore];
+
             /// Every kind that this release runs.
             pub const ALL: &[Self] = &[$(Self::$kind),*];
 
@@ -44,6 +47,7 @@ kinds! {
     VolumeMove "volume_move" "Moves volumes to another server.";
     Backup "backup" "Runs a backup.";
     BackupProof "backup_proof" "Tests a backup by restoring it.";
+    BackupMaintenance "backup_maintenance" "Removes restore points from a backup's repository, or repairs it.";
     Restore "restore" "Restores an object from a backup.";
     DbPromotion "db_promotion" "Makes a database's replica its primary.";
     DbUpgrade "db_upgrade" "Upgrades a database's engine.";

@@ -97,6 +97,12 @@ pub struct BackupKeys {
     pub credentials: Option<String>,
     /// Lines of `known_hosts`.
     pub known_hosts: Option<String>,
+    /// The region of the S3 bucket. An empty text removes the setting.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub s3_region: Option<String>,
+    /// How requests name the S3 bucket.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub s3_lookup: Option<api::backup::BucketLookup>,
 }
 
 /// Returns a secret with this value.
@@ -110,5 +116,8 @@ impl BackupKeys {
         spec.passphrase = self.passphrase.as_deref().map(secret).unwrap_or_default();
         spec.credentials = self.credentials.as_deref().map(secret).or(spec.credentials.take());
         spec.known_hosts = self.known_hosts.clone().or(spec.known_hosts.take());
+        spec.s3_region = self.s3_region.clone().or(spec.s3_region.take()).filter(|region| !region.is_empty());
+        // `auto` is stored as no setting, which earlier releases can read.
+        spec.s3_lookup = self.s3_lookup.or(spec.s3_lookup).filter(|style| *style != api::backup::BucketLookup::Auto);
     }
 }

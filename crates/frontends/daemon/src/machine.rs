@@ -95,6 +95,7 @@ pub fn facts() -> ServerFacts {
         memory: memory(),
         arch: text(uname.as_ref().map(|name| name.machine())),
         kernel: text(uname.as_ref().map(|name| name.release())),
+        hostname: uname.as_ref().map(|name| name.nodename().to_string_lossy().into_owned()),
         os: read_field("/etc/os-release", "PRETTY_NAME=").unwrap_or_default(),
         cgroups: cgroups().to_owned(),
         version: env!("CARGO_PKG_VERSION").to_owned(),

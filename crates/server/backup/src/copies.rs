@@ -44,6 +44,18 @@ impl Copies {
         })
     }
 
+    /// Ends the copies of an item, and removes them and a mirror's index from the scratch directory.
+    pub fn discard(&mut self, scratch: &mut Scratch, item: &str) -> Result<()> {
+        self.0.retain(|(copied, _)| !Path::new(copied).starts_with(item));
+        scratch.manifests.remove(item);
+        for path in [scratch.item_path(item)?, scratch.data.with_file_name(item)] {
+            let Ok(stat) = path.symlink_metadata() else { continue };
+            let removed = if stat.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) };
+            removed.map_err(error_context(format!("remove the incomplete copy of {item}")))?;
+        }
+        Ok(())
+    }
+
     /// Ends all copies, and records the manifests of the volumes.
     pub fn finish(&mut self, scratch: &mut Scratch) -> Result<()> {
         for (item, copy) in self.0.drain(..) {

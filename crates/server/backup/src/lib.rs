@@ -10,6 +10,7 @@
 mod copies;
 mod local_fs;
 mod merge_files;
+mod program;
 mod repository;
 mod restic;
 mod scratch;

@@ -71,13 +71,17 @@ impl Worker {
                 Ok(has_converged.into())
             }
             Task::CatchUp => encode_result(copies.catch_up()),
+            Task::Discard(items) => encode_result(items.iter().try_for_each(|item| copies.discard(scratch, item))),
             Task::Save { host, tags, contents, state } => {
                 progress("computing digests".to_owned());
                 copies.finish(scratch)?;
                 state.iter().try_for_each(|state| scratch.write(STATE, state))?;
-                encode_result(scratch.save(&host, tags, contents, &progress))
+                encode_result(scratch.save(&host, tags, *contents, &progress))
             }
             Task::Check => encode_result(scratch.repository.check()),
+            Task::Repair => encode_result(scratch.repository.repair(&progress)),
+            Task::Locks => encode_result(scratch.repository.locks()),
+            Task::Unlock(dead) => encode_result(scratch.repository.unlock(dead.as_deref())),
             Task::Open(snapshot) => encode_result(Ok(&index.insert(scratch.open(&snapshot)?).contents)),
             Task::Stats(snapshot) => encode_result(scratch.open(&snapshot).map(|index| index.stats())),
             Task::Merge { files, to } => encode_result(scratch.merge(index.as_ref().ok_or_else(out_of_order)?, &files, &to)),
@@ -87,6 +91,7 @@ impl Worker {
             Task::State => encode_result(scratch.state()),
             Task::Install { item, to, replace } => encode_result(scratch.install(&item, &to, replace)),
             Task::Forget(snapshots) => encode_result(scratch.repository.forget(&snapshots)),
+            Task::MakeRoom(snapshots) => encode_result(scratch.repository.make_room(&snapshots)),
         }
     }
 }

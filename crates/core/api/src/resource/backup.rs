@@ -3,7 +3,7 @@
 use super::{Resource, Secret};
 use crate::{
     Span,
-    backup::{Location, Subject},
+    backup::{BucketLookup, Location, Subject},
     reader::content,
 };
 use schemars::JsonSchema;
@@ -29,6 +29,12 @@ pub struct Backup {
     /// Host keys of the SFTP server, as lines of `known_hosts`.
     #[serde(default)]
     pub known_hosts: Option<String>,
+    /// The region of the S3 bucket. Default: the one that the server names.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub s3_region: Option<String>,
+    /// How requests name the S3 bucket. Default: `auto`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub s3_lookup: Option<BucketLookup>,
     /// The interval between runs. Default: a day.
     #[serde(default = "day")]
     pub every: Span,
@@ -113,6 +119,8 @@ impl Backup {
             passphrase: Secret::default(),
             credentials: None,
             known_hosts: None,
+            s3_region: None,
+            s3_lookup: None,
             every: day(),
             keep: default_keep(),
             keep_daily: 0,
@@ -134,7 +142,13 @@ impl Resource for Backup {
         let mut all: Vec<_> = spans.map(|(flag, span)| format!("{flag} cannot be {span}: use 1s to 366d")).collect();
         all.extend(Location::parse(&self.to).err().into_iter().chain(self.subject.check().err()).map(|error| error.message));
         let is_sealed = self.credentials.iter().chain([&self.passphrase]).any(|secret| secret.sealed.is_some());
+        let is_region = |text: &str| !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
         let rules = [
+            (!self.s3_region.as_deref().is_none_or(is_region), "an S3 region has only letters, digits and ._-, as in eu-west-1"),
+            (
+                (self.s3_region.is_some() || self.s3_lookup.is_some()) && Location::parse(&self.to) != Ok(Location::S3),
+                "--s3-region and --s3-lookup need an S3 repository",
+            ),
             (self.keep == 0, "--keep 0 would delete every restore point: keep at least 1"),
             (
                 matches!(self.subject, Subject::Config(_) | Subject::Secret(_)),

@@ -36,6 +36,19 @@ pub fn image(digest: &str) -> String {
     format!("images/{}.tar", digest.replace([':', '/'], "-"))
 }
 
+/// Returns the name of the volume that an item holds, if it holds one.
+pub fn volume_of(item: &str) -> Option<&str> {
+    item.strip_prefix(&volume(""))
+}
+
+/// Describes an item of [`Contents::skipped`] for the user, as in `volume data`.
+pub fn describe(item: &str) -> String {
+    match volume_of(item) {
+        Some(name) => format!("volume {name}"),
+        None => format!("container {}", item.strip_prefix(&container("")).unwrap_or(item)),
+    }
+}
+
 /// The table of contents of a restic snapshot.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -56,6 +69,27 @@ pub struct Contents {
     pub has_state: bool,
     /// Warnings about data that the saved object needs but the restore point lacks. Only a backup run's last snapshot has them.
     pub omitted: Vec<String>,
+    /// The items ([`volume`] or [`container`]) that the server should have saved, and could not.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub skipped: BTreeSet<String>,
+}
+
+impl Contents {
+    /// Takes an item that could not be copied out of the table, and records it as skipped.
+    pub fn skip(&mut self, item: &str) {
+        if let Some(name) = volume_of(item) {
+            self.volumes.remove(name);
+            self.records.remove(name);
+            self.built_images.remove(name);
+        }
+        self.workloads.retain(|workload| container(&workload.name) != item);
+        self.skipped.insert(item.to_owned());
+    }
+
+    /// Whether the snapshot has a volume or a container's own files.
+    pub fn has_data(&self) -> bool {
+        !self.volumes.is_empty() || self.workloads.iter().any(|workload| workload.spec.is_some())
+    }
 }
 
 /// An instance at the time of the backup.

@@ -1,7 +1,12 @@
 //! Parses the location of a backup repository. The syntax is restic's, so the same text also works with restic itself.
 
 use crate::{Error, Result, path};
-use std::path::{Component, Path};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::{
+    path::{Component, Path},
+    str::FromStr,
+};
 
 /// A repository's location.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +34,39 @@ impl<'a> Location<'a> {
             _ => Err("a repository is an absolute path, sftp:user@host:/path or s3:https://host/bucket/path"),
         };
         found.map_err(Error::usage)
+    }
+}
+
+/// How requests to an S3 server name the bucket.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum BucketLookup {
+    /// In the host name for providers that are known to need that, and otherwise in the path.
+    #[default]
+    Auto,
+    /// In the host name, as in `bucket.host`.
+    Dns,
+    /// In the path, as in `host/bucket`.
+    Path,
+}
+
+impl BucketLookup {
+    /// Returns the word that users and restic use.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Auto => "auto",
+            Self::Dns => "dns",
+            Self::Path => "path",
+        }
+    }
+}
+
+impl FromStr for BucketLookup {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Self> {
+        let found = [Self::Auto, Self::Dns, Self::Path].into_iter().find(|style| style.as_str() == text);
+        found.ok_or_else(|| Error::usage("a bucket's look-up style is auto, dns or path"))
     }
 }
 

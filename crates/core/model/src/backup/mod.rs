@@ -2,12 +2,14 @@
 
 pub mod contents;
 mod location;
+mod repository;
 mod restore_point;
 mod retention;
 pub mod session;
 mod stats;
 
-pub use location::Location;
+pub use location::{BucketLookup, Location};
+pub use repository::{BackupForget, BackupRepair, Findings, Repaired, RepositoryDamage, RepositoryLock};
 pub use restore_point::{Point, ResticSnapshot, Series};
 pub use retention::{Hold, Loss, Period};
 pub use stats::VolumeStats;
@@ -123,6 +125,12 @@ pub struct Status {
     pub expiry: Option<Outcome>,
     /// The result of the last restore.
     pub restore: Option<Outcome>,
+    /// The result of the last repair of the repository that a user requested.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub repair: Option<Outcome>,
+    /// What this backup has last learnt about the damage of its repository. Absent if it has never found any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub damage: Option<RepositoryDamage>,
     /// The time of the newest complete restore point.
     pub saved: Option<Timestamp>,
     /// The size of the newest complete restore point, before compression and deduplication.

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, str::FromStr};
 
 /// The number of digits in a short snapshot id, as restic prints it.
-const SHORT_ID_LEN: usize = 8;
+pub(super) const SHORT_ID_LEN: usize = 8;
 
 /// A snapshot as restic lists it.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -82,6 +82,9 @@ pub struct Point {
     /// Whether the restore point is exempt from expiry, because it is the last one with data that a volume has since lost.
     #[serde(default)]
     pub held: bool,
+    /// Whether a proof or a repair has found that some of the restore point's data is lost.
+    #[serde(default)]
+    pub damaged: bool,
 }
 
 impl Point {
@@ -112,6 +115,7 @@ impl Point {
             lead: server(last)?,
             parts: parts.iter().filter_map(|part| Some((server(part)?, part.id.clone()))).collect_map(),
             held: false,
+            damaged: false,
         })
     }
 

@@ -74,7 +74,7 @@ impl Hold {
         let loss = match self.loss {
             Loss::Emptied => "lost all or nearly all of its data",
             Loss::Replaced => "was replaced by another volume of that name, as by a restore, a move or a promotion",
-            Loss::Gone => "is gone",
+            Loss::Gone => "is gone or could not be saved",
         };
         let end = self.until.map(|until| format!("{until}, or until ")).unwrap_or_default();
         format!(

@@ -2,7 +2,10 @@
 //!
 //! A session has a scratch directory. When its connection ends, the worker is killed and the directory is removed.
 
-use super::contents::{Contents, ManagerState};
+use super::{
+    BucketLookup,
+    contents::{Contents, ManagerState},
+};
 use crate::{Error, InstanceId, Span, volume::Storage};
 use serde::{Deserialize, Serialize};
 use std::{
@@ -12,6 +15,8 @@ use std::{
 
 /// The agent's API path that starts a backup session. The request body is an [`Access`].
 pub const PATH: &str = "/v1/backups:session";
+/// The agent's API path that lists the mount points below the directory in the request's body, relative to that directory.
+pub const INNER_MOUNTS_PATH: &str = "/v1/backups:mounts";
 /// The first argument of a worker process. The second is the scratch directory, and the first line of input is an [`Access`].
 pub const WORKER: &str = "backup-worker";
 /// The subdirectory of the scratch directory that is saved as a restic snapshot, or restored from one.
@@ -27,7 +32,14 @@ pub struct Access {
     pub credentials: Option<String>,
     /// Lines of `known_hosts`.
     pub known_hosts: Option<String>,
+    #[serde(default)]
+    pub s3_region: Option<String>,
+    #[serde(default)]
+    pub s3_lookup: Option<BucketLookup>,
 }
+
+/// The data that a capture could not copy: the reason for each item, which is a volume or a container's own files.
+pub type Skipped = BTreeMap<String, Error>;
 
 /// An operation on files or the repository, which the worker process performs.
 #[derive(Serialize, Deserialize)]
@@ -42,10 +54,19 @@ pub enum Task {
     Copy(BTreeMap<String, PathBuf>),
     /// Copies the changes made since the `Copy` task.
     CatchUp,
+    /// Removes these items from the scratch directory, so that they are not saved.
+    Discard(Vec<String>),
     /// Saves the scratch directory as a restic snapshot and returns its short id.
-    Save { host: String, tags: Vec<String>, contents: Contents, state: Option<ManagerState> },
-    /// Reads and verifies the whole repository.
+    Save { host: String, tags: Vec<String>, contents: Box<Contents>, state: Option<ManagerState> },
+    /// Reads and verifies the whole repository. Returns [`super::Findings`] if it is damaged, and otherwise null.
     Check,
+    /// Takes corrupt files out of the repository and rebuilds its index, so that the next snapshot stores the lost data again.
+    /// Returns [`super::Repaired`].
+    Repair,
+    /// Returns the repository's locks, as [`super::RepositoryLock`]s.
+    Locks,
+    /// Removes the locks that restic knows to be stale, and then these, unless others remain. With `None`, removes all locks.
+    Unlock(Option<Vec<String>>),
     /// Selects the snapshot that later tasks restore from, and returns its table of contents.
     Open(String),
     /// Returns the size and digest of each volume in a snapshot whose tags lack them.
@@ -59,8 +80,11 @@ pub enum Task {
     State,
     /// Moves an item that `Fetch` restored from the scratch directory to `to`.
     Install { item: String, to: PathBuf, replace: bool },
-    /// Removes snapshots, and the data that only they need.
+    /// Removes these snapshots, which may be none, and then the data that no snapshot needs.
     Forget(Vec<String>),
+    /// Deletes these snapshots and the files with only unused data, in a repository that is too full for a [`Task::Forget`]. The
+    /// index still lists the deleted data, so nothing may be saved until a `Forget` or a [`Task::Repair`] has succeeded.
+    MakeRoom(Vec<String>),
 }
 
 /// A command from the manager to the agent in a backup session.
@@ -68,7 +92,7 @@ pub enum Task {
 pub enum Order {
     /// A task that the agent forwards to the worker.
     Task(Task),
-    /// Takes a point-in-time copy of volumes and container files.
+    /// Takes a point-in-time copy of volumes and container files. Returns [`Skipped`], or null if it has copied everything.
     Capture(Capture),
     /// Copies the server's key and certificate into the scratch directory.
     Identity,

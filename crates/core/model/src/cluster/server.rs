@@ -109,6 +109,9 @@ pub struct ServerFacts {
     pub arch: String,
     /// Kernel release.
     pub kernel: String,
+    /// The machine's host name. Version 0.2.0 does not report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hostname: Option<String>,
     /// Name of the distribution.
     pub os: String,
     /// `v1`, `v2` or `hybrid`.

@@ -109,6 +109,7 @@ pub fn add(draft: &mut Draft, facts: &Facts) -> Result<Vec<Name>> {
         let to = if is_new || facts.choices.backup_to.is_some() { to.clone() } else { spec.to.clone() };
         if spec.to != to || spec.subject != *subject {
             (spec.subject, spec.to, spec.credentials, spec.known_hosts) = (subject.clone(), to, None, None);
+            (spec.s3_region, spec.s3_lookup) = (None, None);
             fresh.extend((!spec.paused).then(|| name.clone()));
         }
         keys.apply(&mut spec);

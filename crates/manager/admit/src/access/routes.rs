@@ -99,7 +99,7 @@ const PROJECT_ROUTES: &[Row] = &[
     ("POST", "/v1/alerts/silences", Verb::Operate),
     ("DELETE", "/v1/alerts/silences/*", Verb::Operate),
     ("GET", "/v1/backups/**", Verb::Secrets),
-    ("POST", "/v1/backups/*/run|prove|cancel|release|restore", Verb::Administer),
+    ("POST", "/v1/backups/*/run|prove|cancel|release|restore|prune|forget|repair", Verb::Administer),
     // Only the default project has these.
     ("GET", "/v1/fleets|pools|shares|vips", Verb::List),
     ("GET", "/v1/fleets|pools|shares|vips/*", Verb::List),

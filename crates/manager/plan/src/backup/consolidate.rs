@@ -3,11 +3,12 @@
 
 use api::{
     ClusterState, Error, Name, Result,
-    backup::contents::Contents,
+    backup::contents::{self, Contents},
     cluster::server::ServerSpec,
+    primitives::name::database_volume,
     resource::{Record, Spec},
     spec::{ContainerSpec, JobSpec, PortRange, Power, PublishedPort},
-    volume::{Storage, Volume},
+    volume::{Storage, Volume, anonymous::Slot},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -68,6 +69,11 @@ struct Consolidation<'a> {
 }
 
 impl Consolidation<'_> {
+    /// Whether the backup run could not save this item. What needs it must not start with empty data.
+    fn lacks(&self, item: &str) -> bool {
+        self.parts.values().any(|part| part.skipped.contains(item))
+    }
+
     fn allocate_address(&mut self) -> Result<Ipv4Addr> {
         let (subnet, hint) = (self.manager.subnet, "restore each server by itself, with --server");
         let free = subnet.hosts().find(|address| self.taken.insert(*address));
@@ -100,6 +106,11 @@ impl Consolidation<'_> {
 
     fn remap_volumes(&mut self, spec: &mut ContainerSpec, server: &Name) {
         let saved = self.parts.get(server);
+        let needed = spec.template.volumes().map(contents::volume).chain([contents::container(spec.name.as_str())]);
+        if let Some(item) = Vec::from_iter(needed).into_iter().find(|item| self.lacks(item)) {
+            spec.power = Power::Off;
+            self.notes.push(format!("{} is stopped, because the restore point lacks {}", spec.name, contents::describe(&item)));
+        }
         let mounts = Arc::make_mut(&mut spec.template).containers.iter_mut().flat_map(|member| &mut member.mounts);
         for mount in mounts.filter(|mount| saved.is_some_and(|own| own.volumes.contains(&mount.source))) {
             mount.source = volume_name(self.parts, server, &mount.source);
@@ -113,11 +124,14 @@ impl Consolidation<'_> {
     /// Moves a job to the manager. All instances of a job mount the same volume names, so the job is scaled to 0 if any of its
     /// volumes is missing or was renamed.
     fn move_job(&mut self, state: &mut ClusterState, mut spec: JobSpec) {
+        let mut skipped = self.parts.values().flat_map(|part| &part.skipped).filter_map(|item| contents::volume_of(item));
+        let lacks_volume = spec.template.volumes().any(|name| self.lacks(&contents::volume(name)))
+            || skipped.any(|name| Slot::from_volume_name(name).is_some_and(|slot| slot.job == spec.name.as_str()));
         let is_intact = |server: &Name| {
             self.parts.contains_key(server) && spec.template.volumes().all(|name| volume_name(self.parts, server, name) == name)
         };
         if let Some(plan) = state.job_plans.get_mut(&spec.name).map(Arc::make_mut) {
-            if !plan.homes.iter().all(|home| is_intact(&home.server)) {
+            if lacks_volume || !plan.homes.iter().all(|home| is_intact(&home.server)) {
                 spec.stopped |= spec.placement.global;
                 let (name, count) = (&spec.name, std::mem::take(&mut spec.count));
                 self.notes
@@ -161,6 +175,10 @@ impl Consolidation<'_> {
                 self.notes.push(format!("db {name} is stopped, because the restore point lacks its server {}", db.server));
             }
             Spec::Db(db) => {
+                if self.lacks(&contents::volume(&database_volume(name))) {
+                    db.stopped = true;
+                    self.notes.push(format!("db {name} is stopped, because the restore point lacks its data"));
+                }
                 let moved = db.allow.iter_mut().filter(|range| before.servers.values().any(|server| server.subnet == **range));
                 moved.for_each(|range| *range = self.manager.subnet);
                 db.allow = BTreeSet::from_iter(db.allow.drain(..)).into_iter().collect();

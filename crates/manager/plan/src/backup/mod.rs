@@ -7,6 +7,7 @@ pub mod contents;
 mod hold;
 pub mod job;
 pub mod lineage;
+pub mod maintenance;
 pub mod omitted;
 pub mod path;
 #[cfg(test)]
@@ -23,12 +24,17 @@ use api::{
 /// The delay before a failed run is retried, unless the next scheduled run comes sooner.
 const RETRY_DELAY: Span = Span::seconds(900);
 
-/// Returns when the next backup run is due. Any number of missed runs results in a single catch-up run.
+/// Returns when the next backup run is due. Any number of missed runs results in a single catch-up run. Damage that was
+/// found since the last run started also brings the next one forward, because the newest restore point may be lost.
 pub fn next_run(spec: &Backup, status: &Status) -> Timestamp {
     match &status.run {
         None => Timestamp(0),
         Some(Outcome { at, took, error: Some(_), .. }) => at.after(*took).after(spec.every.min(RETRY_DELAY)),
-        Some(last) => last.at.after(spec.every),
+        Some(last) => {
+            let found = status.damage.as_ref().and_then(|damage| damage.repair_due).filter(|found| *found >= last.at);
+            let scheduled = last.at.after(spec.every);
+            found.map_or(scheduled, |found| found.after(RETRY_DELAY).min(scheduled))
+        }
     }
 }
 
@@ -42,7 +48,21 @@ pub fn is_proof_due(spec: &Backup, status: &Status) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use api::{Error, backup::Subject};
+    use api::{
+        Error,
+        backup::{RepositoryDamage, Subject},
+    };
+
+    #[test]
+    fn damage_brings_one_run_forward() {
+        let spec = Backup::new(Subject::Cluster, "/b".into());
+        let next = |last_run| {
+            let run = Some(Outcome { at: Timestamp(last_run), ..Outcome::default() });
+            let damage = Some(RepositoryDamage { repair_due: Some(Timestamp(20)), ..RepositoryDamage::default() });
+            next_run(&spec, &Status { run, damage, ..Status::default() })
+        };
+        assert_eq!([next(10), next(30)], [Timestamp(20).after(RETRY_DELAY), Timestamp(30).after(spec.every)]);
+    }
 
     #[test]
     fn failures_are_retried_before_the_schedule_says_so() {

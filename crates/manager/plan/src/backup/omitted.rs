@@ -3,18 +3,23 @@
 use super::{contents::Part, job};
 use api::{
     ClusterState, Name,
-    backup::{PROOF_LABEL, Subject},
+    backup::{PROOF_LABEL, Subject, contents::Contents},
     error::sanitise_message,
     object::{ObjectKind, ObjectRef},
     plan::Owner,
-    resource::Kind,
+    resource::{Kind, Share, Spec},
     spec::{ContainerTemplate, Mount, PodTemplate},
     volume::anonymous::Slot,
 };
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::{Path, PathBuf},
+};
 
 /// The maximum number of warnings per run. Warnings are stored in the backup's status, whose size is limited.
 const WARNINGS_MAX: usize = 50;
+/// The directory of a share that holds the volumes which were added to it.
+const SHARE_VOLUMES_DIR: &str = ".volumes";
 
 /// Returns the warnings for a backup run that saves `parts`.
 pub fn warnings(state: &ClusterState, subject: &Subject, parts: &BTreeMap<Name, Part>) -> Vec<String> {
@@ -44,6 +49,29 @@ pub fn warnings(state: &ClusterState, subject: &Subject, parts: &BTreeMap<Name, 
         }
     }
     truncate(all)
+}
+
+/// Returns the shares that hold any of these volumes.
+pub fn shares<'a>(state: &'a ClusterState, volumes: &BTreeSet<String>) -> BTreeMap<&'a Name, &'a Share> {
+    let sources = volumes.iter().filter_map(|name| state.volumes.get(name)?.storage.source.as_ref());
+    let share = |name: &'a Name| match &state.records.get(Kind::Share, name)?.spec {
+        Spec::Share(share) => Some((name, share)),
+        _ => None,
+    };
+    sources.filter_map(share).collect()
+}
+
+/// Whether a mount point, given relative to a share's directory, is in one of these volumes or covers one.
+pub fn hides_data(share: &Name, mount_point: &str, volumes: &BTreeSet<String>) -> bool {
+    let point = Path::new(mount_point);
+    let overlaps = |directory: PathBuf| point.starts_with(&directory) || directory.starts_with(point);
+    volumes.contains(share.as_str()) || volumes.iter().any(|name| overlaps(Path::new(SHARE_VOLUMES_DIR).join(name)))
+}
+
+/// Returns a warning for each item that a server could not save.
+pub fn skipped(server: &Name, contents: &Contents) -> Vec<String> {
+    let describe = |item: &String| format!("{} on {server} is not saved", api::backup::contents::describe(item));
+    contents.skipped.iter().map(describe).collect()
 }
 
 /// Truncates a list of warnings so that it fits into the backup's status.
@@ -120,4 +148,18 @@ fn dependencies(state: &ClusterState, owner: Owner<'_>, template: &PodTemplate) 
         .chain(earlier)
         .map(|needed| format!("{needed} is not saved, and must exist before {subject} can be restored"))
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mount_concerns_the_whole_share_and_the_volume_that_it_overlaps() {
+        let share = Name::parse("share", "media").unwrap();
+        let hides = |point: &str, volume: &str| hides_data(&share, point, &[volume.to_owned()].into());
+        assert!(hides("photos", "media") && hides(SHARE_VOLUMES_DIR, "films"));
+        assert!(hides(&format!("{SHARE_VOLUMES_DIR}/films/old"), "films"));
+        assert!(!hides("photos", "films") && !hides(&format!("{SHARE_VOLUMES_DIR}/films2"), "films"));
+    }
 }

@@ -47,7 +47,15 @@ pub fn trash_warning(binary: &Binary, state: &ClusterState) -> Option<String> {
 
 /// Names the objects that keep a cluster from returning to release 0.2.0.
 fn added_in_0_3(state: &ClusterState) -> Vec<String> {
-    [linked_files(state), site_options(state), providers_and_ipv6(state), ipv6_settings(state), data_of_debian_13(state)].concat()
+    let settings = [site_options(state), providers_and_ipv6(state), ipv6_settings(state), s3_settings(state)].concat();
+    [linked_files(state), settings, data_of_debian_13(state)].concat()
+}
+
+/// Names the backups with settings that release 0.2.0 cannot decode.
+fn s3_settings(state: &ClusterState) -> Vec<String> {
+    let has_any = |spec: &Spec| matches!(spec, Spec::Backup(own) if own.s3_region.is_some() || own.s3_lookup.is_some());
+    let backups = state.records.of_kind(Kind::Backup).filter(|record| has_any(&record.spec));
+    backups.map(|record| format!("backup {} (S3 region or look-up style)", record.name)).collect()
 }
 
 /// Names the workloads that keep a single file in a volume. Release 0.2.0 does not link the file, so they would start without it.

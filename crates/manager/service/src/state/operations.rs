@@ -53,7 +53,7 @@ fn redacted(reader: Reader, mut view: OperationView) -> OperationView {
         _ if reader.values && reader.logs => return view,
         OperationKind::Launch => encode_as::<LaunchResult>,
         OperationKind::DbUpgrade => encode_as::<Upgrade>,
-        OperationKind::Backup | OperationKind::BackupProof | OperationKind::Restore => encode_as::<Vec<Outcome>>,
+        kind if OperationKind::OF_BACKUPS.contains(&kind) => encode_as::<Vec<Outcome>>,
         _ => return view,
     };
     // The names stay in their stored form, because the response's encoder translates them.
@@ -121,7 +121,7 @@ impl OperationAccess {
         let id = self.full_id(actor, id)?;
         let is_cluster_wide =
             |one: &StoredOperation| one.actor.scope == ProjectScope::All && !is_per_project(one.view.target.kind);
-        let is_backup = |kind| matches!(kind, OperationKind::Backup | OperationKind::BackupProof | OperationKind::Restore);
+        let is_backup = |kind: OperationKind| OperationKind::OF_BACKUPS.contains(&kind);
         if self.cluster.cached().operations.get(&id).is_some_and(|one| is_cluster_wide(one) || is_backup(one.view.kind)) {
             actor.may(Verb::Administer)?;
         }

@@ -3,6 +3,7 @@
 
 mod capture;
 mod hooks;
+pub mod inner_mounts;
 mod worker;
 
 use crate::{
@@ -60,7 +61,8 @@ pub async fn session(
         // Keep the connection open until the clean-up has finished, so that the manager can wait for the clean-up.
         let mut halves = stream.await.map(json_channel::split);
         if let Ok((orders, replies)) = &mut halves {
-            let ended = Session { ctx: &ctx, directory: &directory, worker, replies, mirrored: Vec::new() }.serve(orders).await;
+            let session = Session { ctx: &ctx, directory: &directory, access, worker, replies, mirrored: Vec::new() };
+            let ended = session.serve(orders).await;
             tracing::debug!(?ended, "a backup session ended");
         }
         clean_up(&ctx, &directory).await;
@@ -93,6 +95,7 @@ async fn clean_up(ctx: &Arc<AgentContext>, directory: &Path) {
 struct Session<'a> {
     ctx: &'a Arc<AgentContext>,
     directory: &'a Path,
+    access: Access,
     worker: BackupWorker,
     replies: &'a mut Outgoing,
     /// The volumes whose copies are kept for the next backup.
@@ -115,7 +118,11 @@ impl Session<'_> {
         let archive = |digest: &str| self.directory.join(DATA).join(contents::image(digest));
         match order {
             Order::Task(task) => return self.run_task(task).await,
-            Order::Capture(capture) => capture::run(self, capture).await?,
+            Order::Capture(capture) => {
+                let skipped = capture::run(self, capture).await?;
+                // A manager of version 0.2.0 accepts only null, and so saves nothing that it would take for complete.
+                return model::json::to_value((!skipped.is_empty()).then_some(skipped)).map_err(failed);
+            }
             Order::Identity => {
                 let identity = Path::new(model::path::STATE_DIR).join("identity");
                 self.run_task(Task::Copy([(contents::IDENTITY.to_owned(), identity)].into())).await?;
@@ -139,6 +146,11 @@ impl Session<'_> {
     }
 
     async fn run_task(&mut self, task: Task) -> Result<Value> {
+        // Only this task follows one that has hung or crashed. A new worker finds the earlier copies in the scratch directory.
+        if matches!(task, Task::Discard(_)) && self.worker.is_unusable() {
+            self.worker = (self.ctx.drivers.backup_worker)(self.directory)?;
+            self.worker.send_access(&self.access).await?;
+        }
         let result = self.worker.run_task(&task, self.replies).await;
         match task {
             Task::Save { .. } => {

@@ -20,6 +20,8 @@ pub struct BackupWorker {
     _process: Box<dyn Send>,
     replies: Incoming,
     tasks: Outgoing,
+    /// Whether a task has been sent whose result has not been received.
+    is_busy: bool,
 }
 
 fn worker_exited<E>(_: E) -> Error {
@@ -30,7 +32,7 @@ impl BackupWorker {
     /// Wraps a worker that reads tasks from `stream` and writes its replies to it. Dropping `process` must end the worker.
     pub fn new(stream: impl AsyncRead + AsyncWrite + Send + 'static, process: impl Send + 'static) -> Self {
         let (replies, tasks) = json_channel::split(stream);
-        Self { _process: Box::new(process), replies, tasks }
+        Self { _process: Box::new(process), replies, tasks, is_busy: false }
     }
 
     /// Starts the worker as a child process.
@@ -48,12 +50,21 @@ impl BackupWorker {
         self.tasks.send(access).await.map_err(worker_exited)
     }
 
+    /// Whether the last task was abandoned or ended the worker. Such a worker may hang, and its next reply is not for the next task.
+    pub(super) const fn is_unusable(&self) -> bool {
+        self.is_busy
+    }
+
     /// Sends a task to the worker, forwards its progress messages and returns its result.
     pub(super) async fn run_task(&mut self, task: &Task, progress: &mut Outgoing) -> Result<Value> {
+        self.is_busy = true;
         self.tasks.send(task).await.map_err(worker_exited)?;
         loop {
             match self.replies.receive().await.map_err(worker_exited)? {
-                Reply::Done(result) => return result,
+                Reply::Done(result) => {
+                    self.is_busy = false;
+                    return result;
+                }
                 other => progress.send(&other).await?,
             }
         }

@@ -90,6 +90,7 @@ fn routes(engine: &Engine) -> Router {
         .route("/v1/transfers:keep", post(transfers::complete))
         .route("/v1/transfers:discard", post(transfers::discard))
         .route(model::backup::session::PATH, post(crate::backup::session))
+        .route(model::backup::session::INNER_MOUNTS_PATH, post(crate::backup::inner_mounts::list))
         .route(&format!("{LOGS}/{{jobs}}"), get(job_logs::logs))
         .route(PREVIOUS_LOGS, get(previous_logs::find).delete(project_logs::delete))
         .route(&format!("{PREVIOUS_LOGS}/{{id}}/logs"), get(previous_logs::logs))

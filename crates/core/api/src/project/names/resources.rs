@@ -3,7 +3,7 @@
 use super::{NameAction, ObjectNames, visit_keys};
 use crate::{
     Error, Name, Result,
-    backup::{BackupRestore, Subject},
+    backup::{BackupForget, BackupRepair, BackupRestore, Subject},
     cluster::app::{AppPart, AppRecord, PendingInstall},
     object::{ApplyObject, ApplyRequest},
     project::ProjectId,
@@ -202,6 +202,8 @@ fn visit_backup(backup: &mut Backup, action: NameAction) -> Result<()> {
         passphrase: _,
         credentials: _,
         known_hosts: _,
+        s3_region: _,
+        s3_lookup: _,
         every: _,
         keep: _,
         keep_daily: _,
@@ -378,6 +380,20 @@ impl ObjectNames for LaunchRequest {
                 request.visit_names(action)
             }
         }
+    }
+}
+
+impl ObjectNames for BackupForget {
+    fn visit_names(&mut self, _: NameAction) -> Result<()> {
+        let Self { points: _, force: _ } = self;
+        Ok(())
+    }
+}
+
+impl ObjectNames for BackupRepair {
+    fn visit_names(&mut self, _: NameAction) -> Result<()> {
+        let Self { unlock: _ } = self;
+        Ok(())
     }
 }
 

@@ -9,7 +9,7 @@ use crate::{
 };
 use api::{
     Error, Name, Result, Span,
-    backup::{Location, Recovery, Subject, session::Access},
+    backup::{BucketLookup, Location, Recovery, Subject, session::Access},
     resource::Backup,
 };
 
@@ -84,6 +84,38 @@ pub enum Command {
         name: Name,
         #[command(flatten)]
         change: DryRunArgs,
+    },
+    /// Remove expired restore points and unused data now
+    ///
+    /// This also works in a repository that is full.
+    ///
+    /// Example: roost backup prune blog
+    Prune(OperationArgs),
+    /// Remove restore points and their data for good
+    ///
+    /// Example: roost backup forget blog 4f2a91c7
+    Forget {
+        #[command(flatten)]
+        work: OperationArgs,
+        /// The IDs of the restore points
+        #[arg(required = true, value_name = "ID")]
+        points: Vec<String>,
+        /// Also remove a point that is held, that is the last proven or complete one, or that another backup has saved
+        #[arg(short, long)]
+        force: bool,
+    },
+    /// Repair a backup's repository
+    ///
+    /// Reads all data, and takes corrupt files out of use, so that the next run saves their data again. A run does this by itself
+    /// after a test restore has found damage.
+    ///
+    /// Example: roost backup repair blog
+    Repair {
+        #[command(flatten)]
+        work: OperationArgs,
+        /// First remove all locks. This can damage the repository if another machine still uses it
+        #[arg(long)]
+        unlock: bool,
     },
     /// Delete backups, but keep their repositories and restore points
     ///
@@ -245,6 +277,12 @@ pub struct KeyArgs {
     /// For S3: an AWS credentials file with a default profile (default: root's file, or the machine's role)
     #[arg(long, value_name = "FILE")]
     s3_credentials: Option<String>,
+    /// For S3: the bucket's region, or '' to ask the server (default: ask the server)
+    #[arg(long, value_name = "REGION")]
+    s3_region: Option<String>,
+    /// For S3: how requests name the bucket: dns for bucket.host, path for host/bucket, or auto (default: auto)
+    #[arg(long, value_name = "STYLE")]
+    s3_lookup: Option<BucketLookup>,
 }
 
 impl KeyArgs {
@@ -256,11 +294,20 @@ impl KeyArgs {
         if self.s3_credentials.is_some() && location != Location::S3 {
             return Err(Error::usage("--s3-credentials needs an S3 repository"));
         }
+        if (self.s3_region.is_some() || self.s3_lookup.is_some()) && location != Location::S3 {
+            return Err(Error::usage("--s3-region and --s3-lookup need an S3 repository"));
+        }
         let read =
             |file: &Option<String>| file.as_deref().map(|file| trim_non_empty(file, &crate::input::text(file)?)).transpose();
         let passphrase = self.passphrase_file.as_deref().map(|file| trim_non_empty(file, &crate::input::passphrase(file)?));
         let credentials = read(&self.ssh_key)?.or(read(&self.s3_credentials)?);
-        Ok(Keys { passphrase: passphrase.transpose()?, credentials, known_hosts: read(&self.known_hosts)? })
+        Ok(Keys {
+            passphrase: passphrase.transpose()?,
+            credentials,
+            known_hosts: read(&self.known_hosts)?,
+            s3_region: self.s3_region.clone(),
+            s3_lookup: self.s3_lookup,
+        })
     }
 }
 
@@ -329,8 +376,9 @@ impl RecoveryArgs {
         let runtime = runtime.map_err(|error| Error::failed(format!("no runtime: {error}")))?;
         let keys = runtime.block_on(keys.read_or_prompt(&repository, false));
         runtime.shutdown_background();
-        let Keys { passphrase, credentials, known_hosts } = keys?;
-        let access = Access { repository, passphrase: passphrase.unwrap_or_default(), credentials, known_hosts };
+        let Keys { passphrase, credentials, known_hosts, s3_region, s3_lookup } = keys?;
+        let access =
+            Access { repository, passphrase: passphrase.unwrap_or_default(), credentials, known_hosts, s3_region, s3_lookup };
         Ok(Recovery { access, point, server, all, advertise, manager, dry_run })
     }
 }

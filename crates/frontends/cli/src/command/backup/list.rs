@@ -29,12 +29,20 @@ pub const POINT_COLUMNS: &[Column<Point>] = &[
     column("ID", |point| point.id.clone()),
     column("TIME", |point| point.time.to_string()),
     column("SIZE", |point| point.size.to_string()),
-    column("STATE", |point| if point.complete { "complete" } else { "incomplete" }.to_owned()),
+    column("STATE", |point| point_state(point).to_owned()),
     column("SERVERS", |point| point.parts.keys().map(Name::as_str).collect::<Vec<_>>().join(", ")),
     column("BACKUP", |point| point.series.backup.clone()),
     column("CLUSTER-FOUNDED", |point| point.series.cluster.to_string()),
     column("HELD", |point| if point.held { "yes" } else { "-" }.to_owned()),
 ];
+
+const fn point_state(point: &Point) -> &'static str {
+    match (point.damaged, point.complete) {
+        (true, _) => "damaged",
+        (false, true) => "complete",
+        (false, false) => "incomplete",
+    }
+}
 
 /// Formats the retention policy: the number of restore points, followed by the daily, weekly and monthly counts, as in
 /// `7+14d+6m`.

@@ -14,7 +14,7 @@ use crate::{
 };
 use api::{
     Error, Name, Result,
-    backup::{BackupRestore, Subject},
+    backup::{BackupForget, BackupRepair, BackupRestore, Subject},
     path,
     resource::{Backup, Kind, Resource as _},
     view::{ChangeSummary, VolumeView},
@@ -45,6 +45,9 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
             apply_change(client, Route::post(&action_path(&name, "cancel")), &(), args.dry_run).await
         }
         Command::Release { name, change: args } => release(client, &name, args.dry_run).await,
+        Command::Prune(args) => run_operation(client, &args, "prune", &()).await,
+        Command::Forget { work, points, force } => run_operation(client, &work, "forget", &BackupForget { points, force }).await,
+        Command::Repair { work, unlock } => run_operation(client, &work, "repair", &BackupRepair { unlock }).await,
         Command::Delete(args) => resource::delete(client, Kind::Backup, &args).await,
     }
 }

@@ -82,7 +82,7 @@ pub async fn show(cx: &Context) -> Result<Page> {
     let next = Some(cx.value("next")).filter(is_local).filter(|_| view.state == OperationState::Succeeded);
     page.buttons.extend(next.map(|next| link_button("Continue", next.to_owned())));
     page.emphasise(&["Continue"]);
-    let is_backup = matches!(view.kind, OperationKind::Backup | OperationKind::BackupProof | OperationKind::Restore);
+    let is_backup = OperationKind::OF_BACKUPS.contains(&view.kind);
     if view.state == OperationState::Running && (!is_backup || cx.may("POST /v1/backups/x/cancel")) {
         page.buttons.extend(CANCEL.button(cx, &[("id", view.id.as_str())]));
     }

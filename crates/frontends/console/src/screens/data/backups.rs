@@ -127,6 +127,7 @@ fn outcomes(status: &Status) -> Vec<Block> {
 fn points(cx: &Context, all: &[Point]) -> Table {
     let rows = all.iter().rev().map(|point| {
         let state = match (point.complete, point.held) {
+            _ if point.damaged => Text::status(Tone::Warning, "damaged"),
             (false, _) => Text::status(Tone::Warning, "incomplete"),
             (true, true) => Text::status(Tone::Good, "held"),
             (true, false) => Text::status(Tone::Good, "complete"),

@@ -149,6 +149,10 @@ impl<'a> Restoration<'a> {
             notes.push(format!("{name} is the only manager: restore the others with --manager {address}, then promote them"));
         }
         parts.retain(|name, _| gathers || *name == server.name);
+        for (name, own) in &parts {
+            notes
+                .extend(own.skipped.iter().map(|item| format!("the restore point lacks {} of {name}", contents::describe(item))));
+        }
         let (state, repository) = (&self.state.state, self.request.access.repository.as_str());
         let advice = Advice { state, repository, snapshots: &self.snapshots, point: &self.point };
         notes.extend(advice.for_cluster((!gathers).then_some(&parts)));

@@ -10,7 +10,7 @@ use crate::http::{
 };
 use api::{
     Name,
-    backup::{BackupRestore, BackupView, Point, STATUS},
+    backup::{BackupForget, BackupRepair, BackupRestore, BackupView, Point, STATUS},
     view::ChangeSummary,
 };
 use axum::{
@@ -36,6 +36,17 @@ pub const OPERATIONS: &[Operation] = &[
     post("/v1/backups/{name}/release", "release_backup", "Let a backup's held restore points expire")
         .query::<DryRun>()
         .json_response::<ChangeSummary>(),
+    post("/v1/backups/{name}/prune", "prune_backup", "Start to remove a backup's expired restore points and unused data")
+        .query::<DryRun>()
+        .json_response::<ChangeSummary>(),
+    post("/v1/backups/{name}/forget", "forget_restore_points", "Start to remove restore points")
+        .query::<DryRun>()
+        .request_body::<BackupForget>()
+        .json_response::<ChangeSummary>(),
+    post("/v1/backups/{name}/repair", "repair_backup", "Start a repair of a backup's repository")
+        .query::<DryRun>()
+        .request_body::<BackupRepair>()
+        .json_response::<ChangeSummary>(),
     post("/v1/backups/{name}/restore", "restore_backup", "Start a restore")
         .query::<DryRun>()
         .request_body::<BackupRestore>()
@@ -50,6 +61,9 @@ pub fn routes() -> Router<ApiState> {
         .route("/v1/backups/{name}/prove", routing::post(prove))
         .route("/v1/backups/{name}/cancel", routing::post(cancel))
         .route("/v1/backups/{name}/release", routing::post(release))
+        .route("/v1/backups/{name}/prune", routing::post(prune))
+        .route("/v1/backups/{name}/forget", routing::post(forget))
+        .route("/v1/backups/{name}/repair", routing::post(repair))
         .route("/v1/backups/{name}/restore", routing::post(restore))
 }
 
@@ -91,6 +105,32 @@ async fn release(
     Query(query): Query<DryRun>,
 ) -> JsonResult<ChangeSummary> {
     Ok(Json(backups.release(&actor, &name, query.dry_run).await?))
+}
+
+async fn prune(
+    Acting { subject: backups, actor }: Acting<Backups>,
+    Named(name): Named<Name>,
+    Query(query): Query<DryRun>,
+) -> JsonResult<ChangeSummary> {
+    Ok(Json(backups.remove_points(&actor, &name, None, query.dry_run).await?))
+}
+
+async fn forget(
+    Acting { subject: backups, actor }: Acting<Backups>,
+    Named(name): Named<Name>,
+    Query(query): Query<DryRun>,
+    NamedBody(asked): NamedBody<BackupForget>,
+) -> JsonResult<ChangeSummary> {
+    Ok(Json(backups.remove_points(&actor, &name, Some(&asked), query.dry_run).await?))
+}
+
+async fn repair(
+    Acting { subject: backups, actor }: Acting<Backups>,
+    Named(name): Named<Name>,
+    Query(query): Query<DryRun>,
+    NamedBody(asked): NamedBody<BackupRepair>,
+) -> JsonResult<ChangeSummary> {
+    Ok(Json(backups.repair(&actor, &name, asked, query.dry_run).await?))
 }
 
 async fn restore(

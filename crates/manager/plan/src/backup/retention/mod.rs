@@ -35,12 +35,14 @@ pub struct Retention<'a> {
 }
 
 impl Retention<'_> {
-    /// Applies the retention rules. An incomplete restore point never causes a complete one to expire, and the one that last
-    /// passed a test restore is always kept.
+    /// Applies the retention rules. An incomplete or damaged restore point never causes an intact one to expire, and the one
+    /// that last passed a test restore is always kept.
     pub fn apply(self, snapshots: &[ResticSnapshot]) -> Expiry {
         let own = Point::from_snapshots(snapshots).into_iter().filter(|point| point.series == *self.series);
         let (points, future): (Vec<_>, Vec<_>) = own.partition(|point| point.time <= self.now);
-        let complete: Vec<_> = points.iter().rev().filter(|point| point.complete).map(|point| point.time).collect();
+        let is_damaged = |point: &Point| self.status.damage.as_ref().is_some_and(|damage| damage.affects_point(point));
+        let complete: Vec<_> =
+            points.iter().rev().filter(|point| point.complete && !is_damaged(point)).map(|point| point.time).collect();
         let mut kept = retained_by_policy(&complete, self.spec);
         let proven = points.iter().filter(|point| self.status.proven_point.as_ref() == Some(&point.id));
         kept.extend(points.iter().rev().take(self.spec.keep as usize).chain(proven).chain(&future).map(|point| point.time));

@@ -224,3 +224,16 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_damaged_point_does_not_take_the_place_of_an_intact_one() {
+    let (series, spec) = (series(1, "volume/data"), retention_spec(2, [0; 3]));
+    let snapshots = [1, 2, 3, 4].map(|time| saved_snapshot(&series, time, Some(1)));
+    let expired = |damaged: usize| {
+        let damage = api::backup::RepositoryDamage { snapshots: [snapshots[damaged].id.clone()].into(), ..Default::default() };
+        let status = Status { damage: Some(damage), ..Status::default() };
+        Retention { series: &series, spec: &spec, status: &status, now: Timestamp(9) }.apply(&snapshots).expired
+    };
+    assert_eq!(expired(3), ["00000001"]);
+    assert_eq!(expired(1), ["00000001", "00000002"]);
+}

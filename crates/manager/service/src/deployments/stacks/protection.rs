@@ -75,6 +75,7 @@ fn keep_backup(name: &Name, wanted: &mut Backup, present: &Backup, basis: &Basis
         // A secret without a value stands for the stored one.
         (wanted.passphrase, wanted.credentials) = (Secret::default(), present.credentials.as_ref().map(|_| Secret::default()));
         (wanted.to, wanted.known_hosts) = (present.to.clone(), present.known_hosts.clone());
+        (wanted.s3_region, wanted.s3_lookup) = (present.s3_region.clone(), present.s3_lookup);
         kept.extend(keeps_destination.then_some("destination"));
     }
     let counts = |own: &Backup| [own.keep, own.keep_daily, own.keep_weekly, own.keep_monthly];

@@ -1,15 +1,15 @@
 //! Removes expired restore points, and releases held ones. A point is held, and does not expire, when it is the last one with a
 //! volume's data.
 
-use super::{BackupContext, Completion, session::Session};
+use super::{BackupContext, Completion, locks, session::Session};
 use api::{
     Error, Result,
-    backup::{Hold, ResticSnapshot, Series, VolumeStats, session::Task},
+    backup::{Hold, ResticSnapshot, Series, Status, VolumeStats, session::Task},
 };
 use base::sync::IgnorePoison as _;
 use cluster::{Transaction, clock};
 use plan::backup::{
-    omitted,
+    maintenance, omitted,
     retention::{Expiry, Retention},
 };
 use std::sync::Mutex;
@@ -47,13 +47,29 @@ pub async fn run(job: &BackupContext) -> Result<Completion> {
     if expired.is_empty() {
         return Ok(Completion { summary: String::new(), warnings });
     }
+    locks::remove_dead(job).await;
     session.set_activity("removing expired restore points");
-    session.task::<()>(Task::Forget(expired)).await?;
+    let warnings = [warnings, forget(&mut session, expired).await?].concat();
     Ok(Completion { summary: "removed expired restore points".to_owned(), warnings })
 }
 
-fn apply_retention(job: &BackupContext, saved: &[ResticSnapshot]) -> Result<Expiry> {
-    Ok(Retention { series: &job.series(), spec: &job.reload()?.spec, status: &job.status(), now: clock::now() }.apply(saved))
+/// Removes snapshots and unused data, and returns the warnings. restic keeps all data while a snapshot is damaged. That is only a
+/// warning, because the user may still want the intact parts of that snapshot.
+pub async fn forget(session: &mut Session, snapshots: Vec<String>) -> Result<Vec<String>> {
+    let Err(error) = session.task::<()>(Task::Forget(snapshots.clone())).await else { return Ok(Vec::new()) };
+    let damage = session.job.damage();
+    if damage.snapshots.is_empty() {
+        return Err(error);
+    }
+    let left = session.list().await?;
+    let are_gone = left.iter().all(|saved| !snapshots.contains(&saved.id));
+    let warning = maintenance::damage_warning(&session.job.series(), &damage, &left).filter(|_| are_gone);
+    warning.map(|warning| vec![warning]).ok_or(error)
+}
+
+pub fn apply_retention(job: &BackupContext, saved: &[ResticSnapshot]) -> Result<Expiry> {
+    let status = Status { damage: Some(job.damage()), ..job.status() };
+    Ok(Retention { series: &job.series(), spec: &job.reload()?.spec, status: &status, now: clock::now() }.apply(saved))
 }
 
 /// Stores the newest holds in the backup's status, and returns their warnings.
@@ -69,7 +85,7 @@ fn lacks_volume_tags(saved: &ResticSnapshot, series: &Series) -> bool {
 
 /// Lists the repository's restic snapshots. Those of earlier releases have no tags that name their volumes, so these tags are
 /// filled in from each snapshot's index.
-async fn list_with_volume_tags(session: &mut Session) -> Result<Vec<ResticSnapshot>> {
+pub async fn list_with_volume_tags(session: &mut Session) -> Result<Vec<ResticSnapshot>> {
     let (mut all, series) = (session.list().await?, session.job.series());
     for saved in &mut all {
         if lacks_volume_tags(saved, &series) {

@@ -1,12 +1,15 @@
 //! Backups: the manager schedules them and drives each step, while agents and their workers move the data.
 //!
-//! Runs, proofs (test restores) and restores are operations. Each backup, and each repository, runs one at a time. An interrupted
-//! run leaves a whole restore point or none, and is still due afterwards.
+//! Runs, proofs (test restores), restores and maintenance are operations. Each backup, and each repository, runs one at a time. An
+//! interrupted run leaves a whole restore point or none, and is still due afterwards.
 
+mod damage;
 mod definitions;
 mod expire;
 mod instance;
 mod lineage;
+mod locks;
+mod maintenance;
 pub(crate) mod metrics;
 mod repository;
 mod requests;
@@ -71,9 +74,10 @@ impl Backups {
         }
     }
 
-    /// Adds the procedures for runs, proofs and restores to a runner.
+    /// Adds the procedures for runs, proofs, maintenance and restores to a runner.
     pub fn register(&self, runner: Runner) -> Runner {
-        runner.with(run::BackupRun(self.clone())).with(run::Proof(self.clone())).with(restore::RestoreRun::new(self))
+        let runner = runner.with(run::BackupRun(self.clone())).with(run::Proof(self.clone()));
+        runner.with(run::Maintenance(self.clone())).with(restore::RestoreRun::new(self))
     }
 
     /// Returns the API view of every backup in a scope.
@@ -222,6 +226,8 @@ impl BackupContext {
             passphrase: open(&self.spec.passphrase)?,
             credentials: self.spec.credentials.as_ref().map(open).transpose()?,
             known_hosts: self.spec.known_hosts.clone(),
+            s3_region: self.spec.s3_region.clone(),
+            s3_lookup: self.spec.s3_lookup,
         })
     }
 
@@ -260,6 +266,8 @@ impl BackupContext {
     async fn points(&self) -> Result<Vec<Point>> {
         let saved = Session::open(self, &self.reader_server()).await?.list().await?;
         let (mut points, held) = (Point::from_snapshots(&saved), self.status().held);
+        let damage = self.damage();
+        points.iter_mut().for_each(|point| point.damaged = damage.affects_point(point));
         points.retain(|point| point.series.subject == self.spec.subject.to_string());
         points.iter_mut().for_each(|point| point.held = held.iter().any(|hold| hold.point == point.id));
         Ok(points)

@@ -1,15 +1,15 @@
 //! Starts and cancels the operations of backups, on request and when they are due.
 
 use super::{
-    BackupContext, Backups, SCHEDULER, expire,
+    BackupContext, Backups, SCHEDULER, expire, maintenance,
     restore::{Restore, RestoreRun},
-    run::{BackupRun, Proof, Step},
-    work::{self, Work},
+    run::{BackupRun, Maintenance, Proof, Step},
+    work::{self, MaintenancePlan, Work},
 };
 use admit::Actor;
 use api::{
     Error, Name, Result,
-    backup::{BackupRestore, KEY_PREFIX},
+    backup::{BackupForget, BackupRepair, BackupRestore, KEY_PREFIX},
     object::ObjectRef,
     operation::OperationKind,
     project::ProjectScope,
@@ -25,6 +25,13 @@ struct Request<P: Procedure> {
     description: String,
     steps: Vec<P::Step>,
     secret: Option<Arc<str>>,
+    maintenance: MaintenancePlan,
+}
+
+impl<P: Procedure> Request<P> {
+    fn new(description: String, steps: Vec<P::Step>) -> Self {
+        Self { description, steps, secret: None, maintenance: MaintenancePlan::default() }
+    }
 }
 
 /// What the schedule of an idle backup asks for.
@@ -53,6 +60,35 @@ impl Backups {
         self.cluster.transact(actor, dry_run, |txn| job.stage_restore(txn, &restore)).await
     }
 
+    /// Plans and starts the removal of restore points and unused data. Without a request, it removes the expired points.
+    pub async fn remove_points(
+        &self,
+        actor: &Actor,
+        name: &Name,
+        asked: Option<&BackupForget>,
+        dry_run: bool,
+    ) -> Result<ChangeSummary> {
+        let job = self.find(&self.cluster.state_with_liveness().await, name)?;
+        let last_run = job.status().run;
+        let plan = match asked {
+            Some(asked) => Box::pin(maintenance::plan_forget(&job, asked)).await?,
+            None => Box::pin(maintenance::plan_prune(&job)).await?,
+        };
+        let started = self.cluster.transact(actor, dry_run, |txn| {
+            // The snapshots of a run that had not ended yet look like those of an interrupted one.
+            if !job.is_current(&txn.state()) || job.status_in(&txn.cached()).run != last_run {
+                return Err(Error::conflict(format!("backup {name} has run or was changed meanwhile")).hint("repeat the command"));
+            }
+            job.stage_removal(txn, &plan)
+        });
+        started.await
+    }
+
+    /// Starts a repair of a backup's repository.
+    pub async fn repair(&self, actor: &Actor, name: &Name, asked: BackupRepair, dry_run: bool) -> Result<ChangeSummary> {
+        self.cluster.transact(actor, dry_run, |txn| self.find(&txn.state(), name)?.stage_repair(txn, asked)).await
+    }
+
     /// Cancels a backup's operation, if it has one.
     pub async fn cancel(&self, actor: &Actor, name: &Name, dry_run: bool) -> Result<ChangeSummary> {
         let cancelled = self.cluster.transact(actor, dry_run, |txn| {
@@ -66,6 +102,7 @@ impl Backups {
             match view.kind {
                 OperationKind::Backup => operation::cancel::<BackupRun>(txn, &view.id),
                 OperationKind::BackupProof => operation::cancel::<Proof>(txn, &view.id),
+                OperationKind::BackupMaintenance => operation::cancel::<Maintenance>(txn, &view.id),
                 _ => operation::cancel::<RestoreRun>(txn, &view.id),
             }
         });
@@ -153,12 +190,29 @@ impl BackupContext {
 
     fn stage_run(&self, txn: &mut Transaction) -> Result<()> {
         let description = format!("run backup {}", self.name);
-        self.stage_start(txn, Request::<BackupRun> { description, steps: BackupRun::STEPS.into(), secret: None })
+        self.stage_start(txn, Request::<BackupRun>::new(description, BackupRun::STEPS.into()))
     }
 
     fn stage_proof(&self, txn: &mut Transaction) -> Result<()> {
         let description = format!("prove backup {}", self.name);
-        self.stage_start(txn, Request::<Proof> { description, steps: vec![Step::Prove], secret: None })
+        self.stage_start(txn, Request::<Proof>::new(description, vec![Step::Prove]))
+    }
+
+    fn stage_removal(&self, txn: &mut Transaction, plan: &MaintenancePlan) -> Result<()> {
+        let request = Request::<Maintenance>::new(format!("prune the repository of backup {}", self.name), vec![Step::Remove]);
+        self.stage_start(txn, Request { maintenance: plan.clone(), ..request })?;
+        txn.notes(
+            plan.points.iter().map(|point| format!("remove restore point {} of {} ({})", point.id, point.time, point.size)),
+        );
+        Ok(())
+    }
+
+    fn stage_repair(&self, txn: &mut Transaction, asked: BackupRepair) -> Result<()> {
+        let request = Request::<Maintenance>::new(format!("repair the repository of backup {}", self.name), vec![Step::Repair]);
+        let maintenance = MaintenancePlan { unlock: asked.unlock, ..MaintenancePlan::default() };
+        self.stage_start(txn, Request { maintenance, ..request })?;
+        txn.notes(asked.unlock.then(|| "remove all of the repository's locks".to_owned()));
+        Ok(())
     }
 
     pub(super) fn stage_restore(&self, txn: &mut Transaction, restore: &Restore) -> Result<()> {
@@ -166,20 +220,20 @@ impl BackupContext {
             return Err(Error::conflict(format!("backup {} was deleted or changed meanwhile", self.name)));
         }
         let (description, secret) = (format!("restore {}", restore.summary()), Some(self.backups.operations.seal(restore)?));
-        self.stage_start(txn, Request::<RestoreRun> { description, steps: RestoreRun::steps(restore), secret })?;
+        self.stage_start(txn, Request { secret, ..Request::<RestoreRun>::new(description, RestoreRun::steps(restore)) })?;
         txn.notes(restore.warnings().iter().map(SummaryLine::warning));
         Ok(())
     }
 
     /// Stages an operation, unless the backup is busy. A dry run shows what would be done once the backup is idle.
     fn stage_start<P: Procedure<Data = Work>>(&self, txn: &mut Transaction, request: Request<P>) -> Result<()> {
-        let (name, Request { description, steps, secret }) = (&self.name, request);
+        let (name, Request { description, steps, secret, maintenance }) = (&self.name, request);
         if let Some(activity) = self.backups.activity(&txn.cached(), name.as_str()).filter(|_| !txn.is_dry_run()) {
             return Err(Error::conflict(format!("backup {name} is busy: {activity}"))
                 .hint(format!("wait, or: roost backup cancel {name}")));
         }
         txn.note(description.as_str());
-        let (target, data) = (ObjectRef::new(Kind::Backup, name), Work::new(self, txn.now()));
+        let (target, data) = (ObjectRef::new(Kind::Backup, name), Work::new(self, txn.now(), maintenance));
         operation::start(txn, Start::<P> { target, description, steps, data, secret }).map(drop)
     }
 }

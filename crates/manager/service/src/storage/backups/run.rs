@@ -1,11 +1,11 @@
-//! The operations that run a backup and prove (test) its newest restore point.
+//! The operations that run a backup, prove (test) its newest restore point, and maintain its repository.
 //!
 //! Each step commits its outcome, so a new manager repeats only the step that was interrupted. An interrupted `save` is not
 //! repeated, because it would freeze containers at an unplanned time. The scheduler starts a new run if one is due.
 
 use super::{
-    BackupContext, Backups, Completion, expire, save, verify,
-    work::{Phase, Work},
+    BackupContext, Backups, Completion, expire, maintenance, save, verify,
+    work::{MaintenancePlan, Phase, Work},
 };
 use api::{
     Error, Result,
@@ -23,6 +23,10 @@ pub enum Step {
     Prove,
     /// Removes expired restore points.
     Prune,
+    /// Removes the restore points that a request has chosen, and unused data.
+    Remove,
+    /// Repairs the repository on request.
+    Repair,
 }
 
 impl Step {
@@ -30,7 +34,8 @@ impl Step {
         match self {
             Self::Save => Phase::Run,
             Self::Prove => Phase::Proof,
-            Self::Prune => Phase::Prune,
+            Self::Prune | Self::Remove => Phase::Prune,
+            Self::Repair => Phase::Repair,
         }
     }
 }
@@ -45,7 +50,7 @@ impl BackupRun {
     fn is_needed(&self, step: Step, ctx: &Context<Work>) -> Result<bool> {
         let Ok(job) = self.0.backup_of(ctx) else { return Ok(step == Step::Save) };
         Ok(match step {
-            Step::Save => true,
+            Step::Save | Step::Remove | Step::Repair => true,
             Step::Prove => plan::backup::is_proof_due(&job.spec, &job.status()),
             // Do not expire restore points while proofs fail, because the old points may be the only good ones.
             Step::Prune => ctx.data()?.has_written && job.status().proof.is_none_or(|proof| proof.error.is_none()),
@@ -107,6 +112,28 @@ impl Procedure for Proof {
     }
 }
 
+/// Removes restore points, or repairs the repository, on request.
+pub struct Maintenance(pub Backups);
+
+impl Procedure for Maintenance {
+    const KIND: OperationKind = OperationKind::BackupMaintenance;
+    type Step = Step;
+    type Data = Work;
+
+    async fn run(&self, step: Step, ctx: &Context<Work>) -> Result<()> {
+        run_step(&self.0, step, ctx).await?;
+        ctx.data()?.first_failure()
+    }
+
+    async fn undo(&self, step: Step, ctx: &Context<Work>) -> Result<()> {
+        undo_step(&self.0, step, ctx, true).await
+    }
+
+    fn result(work: &Work) -> OperationResult {
+        work.result()
+    }
+}
+
 /// Runs a step and records its outcome, unless it has one. A failure of the work is such an outcome, and is not returned.
 async fn run_step(backups: &Backups, step: Step, ctx: &Context<Work>) -> Result<()> {
     let (work, mut has_written) = (ctx.data()?, false);
@@ -120,7 +147,7 @@ async fn run_step(backups: &Backups, step: Step, ctx: &Context<Work>) -> Result<
         return Err(Error { details: unrecorded.into_iter().collect(), ..Error::failed(message) });
     }
     let mut result = match backups.backup_of(ctx) {
-        Ok(job) => in_turn(&job, step, &mut has_written).await,
+        Ok(job) => in_turn(&job, step, &work.maintenance, &mut has_written).await,
         Err(error) => Err(error),
     };
     if step == Step::Prove {
@@ -133,7 +160,7 @@ async fn run_step(backups: &Backups, step: Step, ctx: &Context<Work>) -> Result<
     backups.record_outcome(ctx, step.phase(), result).await
 }
 
-async fn in_turn(job: &BackupContext, step: Step, has_written: &mut bool) -> Result<Completion> {
+async fn in_turn(job: &BackupContext, step: Step, plan: &MaintenancePlan, has_written: &mut bool) -> Result<Completion> {
     if step == Step::Prove {
         // The copies of an interrupted proof mount a scratch directory that is gone.
         job.backups.remove_proofs(|backup| backup == job.name.as_str()).await?;
@@ -143,6 +170,8 @@ async fn in_turn(job: &BackupContext, step: Step, has_written: &mut bool) -> Res
         Step::Save => job.within(&turn, Box::pin(save::run(job, has_written))).await,
         Step::Prove => job.within(&turn, Box::pin(verify::run(job))).await,
         Step::Prune => job.within(&turn, Box::pin(expire::run(job))).await,
+        Step::Remove => job.within(&turn, Box::pin(maintenance::remove(job, plan))).await,
+        Step::Repair => job.within(&turn, Box::pin(maintenance::repair(job, plan))).await,
     }
 }
 

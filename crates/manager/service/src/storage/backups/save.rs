@@ -1,15 +1,16 @@
 //! Runs a backup, which creates a restore point.
 
-use super::{BackupContext, Backups, Completion, definitions, lineage, session::Session};
+use super::{BackupContext, Backups, Completion, damage, definitions, lineage, locks, session::Session};
 use api::{
     ClusterState, Error, Name, Result,
     backup::{
         Point, ResticSnapshot, Subject,
-        contents::{Contents, ManagerState},
-        session::{Order, Task},
+        contents::{Contents, ManagerState, describe},
+        session::{INNER_MOUNTS_PATH, Order, Skipped, Task},
     },
     cluster::{managers::Membership, store_key},
     collections::CollectMap as _,
+    error::sanitise_message,
     object::{ObjectKind, ObjectRef},
 };
 use cluster::{clock, keyring};
@@ -18,14 +19,55 @@ use plan::backup::{
     contents::{self, Part},
     omitted,
 };
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 /// The maximum number of servers that write to the repository at the same time.
 const MAX_PARALLEL_SERVERS: usize = 4;
+/// How long a share's server may take to list the mounts inside the share.
+const INNER_MOUNTS_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Creates a restore point. A server or image that cannot be saved fails the run, but everything else is still saved.
-/// `has_written` is set once a restore point, complete or not, is in the repository.
+/// One server's part of a run, copied into a session's scratch directory.
+struct Captured {
+    session: Session,
+    /// The snapshots that the repository had before.
+    earlier: Vec<ResticSnapshot>,
+    contents: Contents,
+    skipped: Skipped,
+}
+
+/// What a run could not save.
+#[derive(Default)]
+struct Missing {
+    errors: Vec<Error>,
+    /// The number of images and items that are missing from snapshots which were saved.
+    items: usize,
+    /// A warning for each of those items, without its reason. The restore point stores them.
+    warnings: Vec<String>,
+}
+
+impl Missing {
+    fn add_skipped(&mut self, server: &Name, contents: &Contents, skipped: Skipped) {
+        self.items += skipped.len();
+        self.warnings.extend(omitted::skipped(server, contents));
+        for (item, error) in skipped {
+            self.errors.push(Error { message: format!("{} on {server} is not saved: {error}", describe(&item)), ..error });
+        }
+    }
+}
+
+/// Creates a restore point. A server, volume, container or image that cannot be saved fails the run, but everything else is still
+/// saved. `has_written` is set once a restore point, complete or not, is in the repository.
 pub async fn run(job: &BackupContext, has_written: &mut bool) -> Result<Completion> {
+    locks::remove_dead(job).await;
+    let repairs = Box::pin(damage::repair_if_due(job)).await;
+    let Completion { summary, warnings } = save(job, has_written).await?;
+    Ok(Completion { summary, warnings: [repairs, warnings].concat() })
+}
+
+async fn save(job: &BackupContext, has_written: &mut bool) -> Result<Completion> {
     let (subject, time) = (&job.spec.subject, clock::now());
     let state = if *subject == Subject::Cluster { Some(export_store(&job.backups).await?) } else { None };
     let cluster = state_unless_moving(job)?;
@@ -35,28 +77,62 @@ pub async fn run(job: &BackupContext, has_written: &mut bool) -> Result<Completi
     let (lead, images, mut tags) =
         (job.lead_server(&servers), contents::images(&cluster, subject, &parts), job.series().tags(time));
     let (records, unreadable) = definitions::export(&cluster, subject, job.cluster().keys())?;
-    let (state, warnings) = (state.or(records), [unreadable, omitted::warnings(&cluster, subject, &parts)].concat());
+    let inner_mounts = inner_mount_warnings(job, &cluster, &parts).await;
+    let (state, warnings) =
+        (state.or(records), [unreadable, inner_mounts, omitted::warnings(&cluster, subject, &parts)].concat());
     let own = parts.remove(&lead).ok_or_else(|| Error::unreachable(format!("no server of {subject} answers")))?;
-    let (mut session, earlier) = capture(job, &lead, &own).await?;
-    let (images, mut missing) = export_images(&mut session, images).await;
-    // Count each image that could not be exported as a missing part of the restore point.
-    let closing = Point::closing_tag(servers.len() + missing.len());
-    missing.extend(save_other_servers(job, parts.into_iter().collect(), &tags).await);
-    tags.push(closing);
+    let Captured { mut session, earlier, contents, skipped } = capture(job, &lead, &own).await?;
+    let has_more = *subject == Subject::Cluster || !parts.is_empty() || contents.has_data();
+    if let Some(error) = skipped.values().next().filter(|_| !has_more) {
+        return Err(Error { message: format!("on {lead}: {error}"), ..error.clone() });
+    }
+    let (images, errors) = export_images(&mut session, images).await;
+    let mut missing = Missing { items: errors.len(), errors, warnings: Vec::new() };
+    missing.add_skipped(&lead, &contents, skipped);
+    save_other_servers(job, parts.into_iter().collect(), &tags, &mut missing).await;
+    // Count each missing item as a missing part, so that every release sees that the restore point is incomplete.
+    tags.push(Point::closing_tag(servers.len() + missing.items));
     tags.extend(lineage::tags(job, &earlier));
-    let contents = Contents { images, has_state: state.is_some(), omitted: warnings.clone(), ..own.contents };
+    let omitted = [omitted::truncate(missing.warnings), warnings.clone()].concat();
+    let contents = Box::new(Contents { images, has_state: state.is_some(), omitted, ..contents });
     let id: String = session.task(Task::Save { host: lead.to_string(), tags, contents, state }).await?;
     *has_written = true;
     let listed = session.list().await?;
     let point = Point::find(&Point::from_snapshots(&listed), &id)?;
     job.backups.last_listing.set(job, listed);
     session.close().await;
-    if !point.complete || !missing.is_empty() {
-        return Err(incomplete_error(&id, missing));
+    if !point.complete || !missing.errors.is_empty() {
+        return Err(incomplete_error(&id, missing.errors));
     }
     job.update_status(|status| (status.saved, status.size, status.server) = (Some(time), Some(point.size), Some(lead.clone())))
         .await?;
     Ok(Completion { summary: format!("saved {subject} as {id} ({})", point.size), warnings })
+}
+
+/// Names the file systems that are mounted inside the saved volumes of shares. Only a share's own server sees them.
+async fn inner_mount_warnings(job: &BackupContext, cluster: &ClusterState, parts: &BTreeMap<Name, Part>) -> Vec<String> {
+    let volumes: BTreeSet<String> = parts.values().flat_map(|part| part.contents.volumes.iter().cloned()).collect();
+    let mut all = Vec::new();
+    for (name, share) in omitted::shares(cluster, &volumes) {
+        let (server, path) = (&share.server, &share.path);
+        let Some(points) = inner_mounts(job, server, path).await else {
+            all.push(format!(
+                "{server} does not say whether other file systems are mounted in share {name}, which are not saved"
+            ));
+            continue;
+        };
+        for point in points.iter().filter(|point| omitted::hides_data(name, point, &volumes)) {
+            all.push(sanitise_message(format!(
+                "the file system at {server}:{path}/{point} is not saved, because share {name} does not export the mounts inside it"
+            )));
+        }
+    }
+    omitted::truncate(all)
+}
+
+async fn inner_mounts(job: &BackupContext, server: &Name, directory: &str) -> Option<Vec<String>> {
+    let agent = job.backups.agents.of(&job.cluster_state(), server).ok()?;
+    tokio::time::timeout(INNER_MOUNTS_TIMEOUT, agent.post(INNER_MOUNTS_PATH, &directory)).await.ok()?.ok()
 }
 
 /// Returns the cluster state, or an error if the object to back up is being moved. Its data would then be on two servers and
@@ -83,7 +159,7 @@ fn is_moving(state: &ClusterState, job: &Name) -> bool {
 fn incomplete_error(id: &str, missing: Vec<Error>) -> Error {
     let mut lines = missing.into_iter().flat_map(|error| [error.message].into_iter().chain(error.details));
     let why = lines.next().unwrap_or_else(|| "the servers do not all see the same repository".to_owned());
-    Error { details: lines.collect(), ..Error::failed(format!("restore point {id} is incomplete: {why}")) }
+    Error { details: omitted::truncate(lines.collect()), ..Error::failed(format!("restore point {id} is incomplete: {why}")) }
 }
 
 pub(super) async fn export_store(Backups { cluster, authority, .. }: &Backups) -> Result<ManagerState> {
@@ -120,24 +196,27 @@ fn is_operation(key: &str) -> bool {
     object.is_some_and(|object| object.kind == ObjectKind::Operation)
 }
 
-/// Copies a server's part into a new session. Returns the session, and the snapshots that the repository had before.
-async fn capture(job: &BackupContext, server: &Name, part: &Part) -> Result<(Session, Vec<ResticSnapshot>)> {
+/// Copies a server's part into a new session, as far as it can be read.
+async fn capture(job: &BackupContext, server: &Name, part: &Part) -> Result<Captured> {
     let mut session = Session::open(job, server).await?;
     // Each server has its own default repository, which is no mount point and so can be created when data first arrives there.
     if job.spec.to.starts_with(api::resource::Backup::LOCAL_PREFIX) && job.status().server.as_ref() != Some(server) {
         session.quick_task::<()>(Task::Create).await?;
     }
-    let earlier = session.list().await?;
+    let (earlier, mut skipped) = (session.list().await?, Skipped::new());
     for capture in &part.captures {
         let names: Vec<_> =
             capture.writers.iter().filter(|one| one.files).map(|one| &one.name).chain(&capture.volumes).cloned().collect();
         session.set_activity(&format!("copying {}", names.join(", ")));
-        session.order::<()>(Order::Capture(capture.clone())).await?;
+        let failed: Option<Skipped> = session.order(Order::Capture(capture.clone())).await?;
+        skipped.extend(failed.unwrap_or_default());
     }
     if job.spec.subject == Subject::Cluster {
         session.order::<()>(Order::Identity).await?;
     }
-    Ok((session, earlier))
+    let mut contents = part.contents.clone();
+    skipped.keys().for_each(|item| contents.skip(item));
+    Ok(Captured { session, earlier, contents, skipped })
 }
 
 async fn export_images(session: &mut Session, images: BTreeSet<String>) -> (BTreeSet<String>, Vec<Error>) {
@@ -153,18 +232,22 @@ async fn export_images(session: &mut Session, images: BTreeSet<String>) -> (BTre
     (exported, missing)
 }
 
-async fn save_other_servers(job: &BackupContext, parts: Vec<(Name, Part)>, tags: &[String]) -> Vec<Error> {
-    let mut missing = Vec::new();
+async fn save_other_servers(job: &BackupContext, parts: Vec<(Name, Part)>, tags: &[String], missing: &mut Missing) {
     for some in parts.chunks(MAX_PARALLEL_SERVERS) {
         let saved = join_all(some.iter().map(|(server, part)| save_server(job, server, part, tags.to_vec()))).await;
-        missing.extend(saved.into_iter().filter_map(Result::err));
+        for ((server, _), result) in some.iter().zip(saved) {
+            match result {
+                Ok((contents, skipped)) => missing.add_skipped(server, &contents, skipped),
+                Err(error) => missing.errors.push(error),
+            }
+        }
     }
-    missing
 }
 
-async fn save_server(job: &BackupContext, server: &Name, part: &Part, tags: Vec<String>) -> Result<()> {
-    let (mut session, _) = capture(job, server, part).await?;
-    session.task::<String>(Task::Save { host: server.to_string(), tags, contents: part.contents.clone(), state: None }).await?;
+async fn save_server(job: &BackupContext, server: &Name, part: &Part, tags: Vec<String>) -> Result<(Contents, Skipped)> {
+    let Captured { mut session, contents, skipped, .. } = capture(job, server, part).await?;
+    let task = Task::Save { host: server.to_string(), tags, contents: Box::new(contents.clone()), state: None };
+    session.task::<String>(task).await?;
     session.close().await;
-    Ok(())
+    Ok((contents, skipped))
 }

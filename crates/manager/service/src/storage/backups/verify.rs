@@ -1,7 +1,7 @@
 //! Tests (proves) the newest restore point: checks the repository, restores everything, and runs each check in a throw-away
 //! container.
 
-use super::{BackupContext, Completion, SCHEDULER, definitions::Definitions, instance, session::Session};
+use super::{BackupContext, Completion, SCHEDULER, damage, definitions::Definitions, instance, locks, session::Session};
 use api::{
     ClusterState, Error, Name, Result,
     backup::{
@@ -20,7 +20,7 @@ use api::{
     stream::ExecRequest,
 };
 use cluster::{clock, recover::RecoveredStore};
-use plan::backup::restored_container;
+use plan::backup::{maintenance, restored_container};
 use std::{
     net::{Ipv4Addr, SocketAddrV4},
     time::Duration,
@@ -30,8 +30,8 @@ use std::{
 const CHECK_RETRY_DELAY: Duration = Duration::from_millis(300);
 
 pub async fn run(job: &BackupContext) -> Result<Completion> {
-    let point = newest_verified_point(job).await?;
-    let (mut checked, mut warnings) = (Vec::new(), Vec::new());
+    let (point, damage_warning) = check_repository(job).await?;
+    let (mut checked, mut warnings) = (Vec::new(), Vec::from_iter(damage_warning));
     // Start with the part from the server that wrote the last restic snapshot, because that part has the images.
     let mut parts: Vec<_> = point.parts.clone().into_iter().collect();
     parts.order_by_key(|(server, _)| *server != point.lead);
@@ -48,12 +48,22 @@ pub async fn run(job: &BackupContext) -> Result<Completion> {
     Ok(Completion { summary: format!("proved {}: restored and verified {}, {checks}", point.id, point.size), warnings })
 }
 
-/// Checks the repository's integrity and returns the newest complete restore point.
-async fn newest_verified_point(job: &BackupContext) -> Result<Point> {
-    let (mut session, series) = (Session::open(job, &job.reader_server()).await?, job.series());
-    let points = Point::from_snapshots(&session.list().await?);
-    session.set_activity("checking the repository");
-    session.task::<()>(Task::Check).await?;
+/// Checks the repository's integrity. Returns the newest complete restore point, and a warning if older ones are damaged.
+async fn check_repository(job: &BackupContext) -> Result<(Point, Option<String>)> {
+    locks::remove_dead(job).await;
+    let mut session = Session::open(job, &job.reader_server()).await?;
+    let snapshots = session.list().await?;
+    damage::check(&mut session).await?;
+    let (point, damage) = (newest_point(job, Point::from_snapshots(&snapshots))?, job.damage());
+    if damage.affects_point(&point) {
+        return Err(Error::failed(format!("restore point {} is damaged", point.id))
+            .hint(format!("save the data again: roost backup run {}", job.name)));
+    }
+    Ok((point, maintenance::damage_warning(&job.series(), &damage, &snapshots)))
+}
+
+fn newest_point(job: &BackupContext, points: Vec<Point>) -> Result<Point> {
+    let series = job.series();
     // Skip restore points that a wrong clock dated in the future, unless one is the last that was saved. Such a point would
     // otherwise be tested instead of the last one saved.
     let (saved, now) = (job.status().saved, clock::now());

@@ -1,9 +1,9 @@
-//! What the three kinds of backup operation share: their stored data, their turn on the repository, and how they record outcomes.
+//! What all kinds of backup operation share: their stored data, their turn on the repository, and how they record outcomes.
 
 use super::{BackupContext, Backups, Completion};
 use api::{
     ClusterState, Error, Name, Result, Timestamp,
-    backup::{Outcome, Status},
+    backup::{Outcome, Point, Status},
     cluster::event::EventReason,
     object::ObjectRef,
     operation::{OperationKind, OperationProgress, OperationResult},
@@ -20,13 +20,15 @@ use std::{
 };
 use tokio::{sync::OwnedMutexGuard, time::Instant};
 
-const KINDS: [OperationKind; 3] = [OperationKind::Backup, OperationKind::BackupProof, OperationKind::Restore];
 /// The delay after an outcome could not be stored. The work is still due, and would otherwise be repeated at once.
 const STORE_FAILURE_DELAY: Duration = Duration::from_secs(30);
 
 /// Returns the operation that a backup is busy with.
 pub fn operation_of<'a>(cached: &'a CachedState, backup: &str) -> Option<&'a Arc<StoredOperation>> {
-    KINDS.into_iter().flat_map(|kind| operation::in_progress(cached, kind)).find(|one| one.view.target.name == backup)
+    OperationKind::OF_BACKUPS
+        .into_iter()
+        .flat_map(|kind| operation::in_progress(cached, kind))
+        .find(|one| one.view.target.name == backup)
 }
 
 /// A part of an operation that has its own outcome in the backup's status. The order is that of the parts of a run.
@@ -37,6 +39,7 @@ pub enum Phase {
     Proof,
     Prune,
     Restore,
+    Repair,
 }
 
 impl Phase {
@@ -46,6 +49,7 @@ impl Phase {
             Self::Proof => &mut status.proof,
             Self::Prune => &mut status.expiry,
             Self::Restore => &mut status.restore,
+            Self::Repair => &mut status.repair,
         }
     }
 
@@ -61,6 +65,7 @@ impl fmt::Display for Phase {
             Self::Proof => "proof",
             Self::Prune => "prune",
             Self::Restore => "restore",
+            Self::Repair => "repair",
         })
     }
 }
@@ -77,6 +82,20 @@ pub struct Work {
     /// Whether a run has put a restore point, complete or not, into the repository.
     pub has_written: bool,
     pub restored: Restored,
+    #[serde(default)]
+    pub maintenance: MaintenancePlan,
+}
+
+/// What a maintenance operation does. It is decided at the request, so that a dry run names what is then removed.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct MaintenancePlan {
+    /// The restore points to remove.
+    pub points: Vec<Point>,
+    /// The ids of their snapshots, and of those that interrupted runs have left.
+    pub snapshots: Vec<String>,
+    /// Whether a repair first removes all locks.
+    pub unlock: bool,
 }
 
 /// What a restore has changed so far.
@@ -124,9 +143,17 @@ impl fmt::Display for VolumeOnServer {
 }
 
 impl Work {
-    pub fn new(job: &BackupContext, now: Timestamp) -> Self {
+    pub fn new(job: &BackupContext, now: Timestamp, maintenance: MaintenancePlan) -> Self {
         let (backup, identity) = (job.name.clone(), job.identity.clone());
-        Self { backup, identity, since: now, outcomes: BTreeMap::new(), has_written: false, restored: Restored::default() }
+        Self {
+            backup,
+            identity,
+            since: now,
+            outcomes: BTreeMap::new(),
+            has_written: false,
+            restored: Restored::default(),
+            maintenance,
+        }
     }
 
     /// Fails with the error of the first phase that has failed.

@@ -77,3 +77,32 @@ async fn an_upgrade_follows_no_reported_volume_to_a_worker_unless_the_job_names_
     job.placement.servers.extend([name("s2")]);
     check(&state, &job, &before).unwrap();
 }
+
+#[tokio::test]
+async fn a_lock_is_dead_only_if_every_server_with_its_host_name_is_lost_or_deleted() {
+    use api::{
+        Timestamp,
+        backup::{ResticSnapshot, Series},
+        cluster::server::Liveness,
+    };
+    use plan::backup::maintenance::{LockHolder, lock_holder};
+    let mut state = with_worker("s2").await;
+    state.liveness.insert(name("s1"), Liveness::Alive);
+    state.liveness.insert(name("s2"), Liveness::Alive);
+    assert_eq!(lock_holder(&state, "s1", &[]), LockHolder::Servers(vec![name("s1")]));
+    assert_eq!(lock_holder(&state, "s2", &[]), LockHolder::Servers(Vec::new()), "a worker is not asked");
+    state.liveness.insert(name("s2"), Liveness::Lost);
+    assert_eq!(lock_holder(&state, "s2", &[]), LockHolder::Dead);
+    Arc::make_mut(state.servers.get_mut("s1").unwrap()).facts.hostname = Some("s2".to_owned());
+    assert_eq!(lock_holder(&state, "s2", &[]), LockHolder::Servers(vec![name("s1")]));
+
+    let founded = state.cluster.as_ref().unwrap().created;
+    let saved = |cluster| {
+        let tags = Series { cluster, backup: "b".into(), subject: "cluster".into() }.tags(Timestamp(1));
+        ResticSnapshot { id: "00000001".into(), hostname: "former".into(), tags }
+    };
+    assert_eq!(lock_holder(&state, "former", &[saved(founded)]), LockHolder::Dead);
+    for snapshots in [vec![], vec![saved(founded), saved(Timestamp(founded.0 + 1))]] {
+        assert_eq!(lock_holder(&state, "former", &snapshots), LockHolder::Servers(Vec::new()));
+    }
+}

@@ -1,5 +1,11 @@
 //! Operations on a restic repository. Read-only operations take no lock, so they work on a read-only or full disk.
 
+mod damage;
+mod files;
+mod locks;
+mod s3;
+mod space;
+
 use crate::{error_context, restic::Restic};
 use model::{
     Bytes, Error, Result,
@@ -88,15 +94,10 @@ impl Repository {
             .unwrap_or_default())
     }
 
-    /// Runs a command that takes a lock. If it fails while locks exist, unlocks the repository and retries once. restic removes
-    /// only stale locks.
-    fn run_with_lock(&self, arguments: &[&str], failure: &str, each: &mut dyn FnMut(&[u8])) -> Result<()> {
-        let Err(error) = self.restic.run(arguments, failure, each) else { return Ok(()) };
-        if self.restic.output(&["list", "locks", "--no-lock", "--quiet"], failure).unwrap_or_default().is_empty() {
-            return Err(error);
-        }
-        self.restic.output(&["unlock"], &self.failure("unlock"))?;
-        self.restic.run(arguments, failure, each)
+    /// Returns the full ids of the repository's `packs`, `snapshots` or `locks`.
+    fn list_files(&self, kind: &str) -> Result<Vec<String>> {
+        let lines = self.restic.output_lines(&["list", kind, "--no-lock", "--quiet"], &self.failure("open"))?;
+        Ok(lines.into_iter().filter(|line| files::is_id(line)).collect())
     }
 
     /// Saves the scratch directory. Returns the snapshot's short id. restic reads only the files that differ from the snapshot
@@ -131,11 +132,6 @@ impl Repository {
         self.restic.output(&["backup", "--help"], "").is_ok_and(|help| String::from_utf8_lossy(&help).contains("--no-scan "))
     }
 
-    pub(crate) fn check(&self) -> Result<()> {
-        let failure = format!("the repository {} fails its check", self.access.repository);
-        self.run_with_lock(&["check", "--read-data", "--quiet"], &failure, &mut |_| {})
-    }
-
     /// Reads a file from a snapshot. The file must have only one line, because line ends are dropped.
     pub(crate) fn read(&self, snapshot: &str, file: &str) -> Result<Vec<u8>> {
         self.restic.output(&["dump", "--no-lock", "--quiet", snapshot, &format!("/{file}")], &self.failure("read from"))
@@ -156,10 +152,5 @@ impl Repository {
         let literal: String = path.chars().flat_map(|c| "\\*?[]".contains(c).then_some('\\').into_iter().chain([c])).collect();
         let arguments = ["restore", "--no-lock", "--quiet", "--verify", "--target=.", snapshot, &format!("--include=/{literal}")];
         self.restic.output(&arguments, &self.failure("restore from")).map(drop)
-    }
-
-    pub(crate) fn forget(&self, snapshots: &[String]) -> Result<()> {
-        let arguments = ["forget", "--prune", "--quiet"].into_iter().chain(snapshots.iter().map(String::as_str));
-        self.run_with_lock(&arguments.collect::<Vec<_>>(), &self.failure("prune"), &mut |_| {})
     }
 }
