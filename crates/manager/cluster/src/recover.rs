@@ -387,6 +387,22 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_job_does_not_start_without_a_volume_that_the_backup_has_skipped() {
+        use api::{backup::contents, volume::anonymous::Slot};
+        let (backup, item) =
+            (back_up(&*sample::store().await).await, contents::volume(&Slot { job: "web", number: 1 }.volume("/data")));
+        for is_skipped in [false, true] {
+            let mut recovered = RecoveredStore::read(&backup).unwrap();
+            let part =
+                contents::Contents { skipped: is_skipped.then(|| item.clone()).into_iter().collect(), ..Default::default() };
+            let parts: ServerContents = recovered.state.servers.keys().map(|server| (server.clone(), part.clone())).collect();
+            let manager = ServerSpec::clone(&recovered.state.servers["s1"]);
+            let notes = recovered.adapt(&manager, &parts, true).unwrap();
+            assert_eq!(recovered.state.jobs["web"].count == 0, is_skipped, "{notes:?}");
+        }
+    }
+
+    #[tokio::test]
     async fn a_recovered_fleet_is_paused() {
         use api::resource::{Fleet, fleet::FleetState};
         let (lost, directory, scope) = (sample::store().await, tempfile::tempdir().unwrap(), Scope::new());

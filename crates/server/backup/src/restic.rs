@@ -9,16 +9,26 @@ use model::{
     backup::{Location, session::Access},
     error::sanitise_message,
 };
+use nix::{
+    sys::signal::{Signal, kill},
+    unistd::Pid,
+};
 use std::{
     io::{self, BufRead as _, BufReader, Read},
     path::{Path, PathBuf},
     process::Command,
+    time::Duration,
 };
 
 /// The maximum number of lines from restic's standard error that an error shows.
 const MAX_STDERR_LINES: usize = 5;
 /// The options of ssh for SFTP repositories. It never prompts, and detects a dead server.
 const SSH_OPTIONS: &str = "-o BatchMode=yes -o ConnectTimeout=15 -o ServerAliveInterval=15 -o ServerAliveCountMax=8";
+/// The words with which a disk or an S3 server refuses a write because it is full.
+const NO_SPACE: [&str; 3] = ["no space left", "minimum free drive threshold", "quota exceeded"];
+/// How long restic may repeat a write that is refused for lack of space. A server needs a moment to notice that files were
+/// deleted, but restic 0.17 and later would continue for 15 minutes.
+const NO_SPACE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A callback that receives each line of restic's standard error, on another thread.
 pub type Complaints<'a> = &'a mut (dyn FnMut(&str) + Send);
@@ -110,9 +120,9 @@ impl Restic {
             io::ErrorKind::NotFound => Error::failed("restic is not installed").hint("install it: apt install restic"),
             _ => error_context("start restic")(error),
         })?;
-        let (output, errors) = (child.stdout.take(), child.stderr.take());
+        let (output, errors, pid) = (child.stdout.take(), child.stderr.take(), Pid::from_raw(child.id().cast_signed()));
         let details = std::thread::scope(|scope| {
-            let stderr_reader = scope.spawn(move || read_stderr(errors, complaints));
+            let stderr_reader = scope.spawn(move || read_stderr(errors, pid, complaints));
             lines(output).for_each(|line| each(&line));
             stderr_reader.join().unwrap_or_default()
         });
@@ -151,15 +161,39 @@ fn lines(pipe: Option<impl Read>) -> impl Iterator<Item = Vec<u8>> {
     pipe.into_iter().flat_map(|pipe| BufReader::new(pipe).split(b'\n').map_while(io::Result::ok))
 }
 
-/// Passes each line of restic's standard error to `complaints`, and returns the first ones.
-fn read_stderr(pipe: Option<impl Read>, complaints: Complaints<'_>) -> Vec<String> {
-    let mut first = Vec::new();
+/// Whether restic says that it will repeat a write for which the repository has no space.
+fn retries_without_space(line: &str) -> bool {
+    line.starts_with("Save(<") && line.contains("retrying") && NO_SPACE.iter().any(|words| line.contains(words))
+}
+
+/// Passes each line of restic's standard error to `complaints`, and returns the first ones. Interrupts restic if the repository
+/// stays full. The caller must not reap the process `restic` before this returns.
+fn read_stderr(pipe: Option<impl Read>, restic: Pid, complaints: Complaints<'_>) -> Vec<String> {
+    let (mut first, mut full_since, mut is_interrupted) = (Vec::new(), None, false);
     for line in lines(pipe).filter(|line| !line.is_empty()) {
         let line = String::from_utf8_lossy(&line);
         complaints(&line);
+        if !is_interrupted && retries_without_space(&line) {
+            let is_late = full_since.get_or_insert_with(base::env::instant).elapsed() > NO_SPACE_TIMEOUT;
+            is_interrupted = is_late && kill(restic, Signal::SIGINT).is_ok();
+        }
         if first.len() < MAX_STDERR_LINES {
             first.push(sanitise_message(line.trim()));
         }
     }
     first
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_lack_of_space_ends_the_retries() {
+        let retry =
+            |why: &str| retries_without_space(&format!("Save(<lock/68c70810d6>) returned error, retrying after 1s: {why}"));
+        assert!(retry("client.PutObject: Storage backend has reached its minimum free drive threshold."));
+        assert!(!retry("client.PutObject: connection reset by peer"));
+        assert!(!retries_without_space("Save(<lock/c78faf45e9>) failed: sftp: no space left on device"), "restic ends by itself");
+    }
 }

@@ -10,7 +10,7 @@ use crate::{
 use model::{
     Bytes, Error, FORMAT_VERSION, Result,
     backup::{
-        Point, ResticSnapshot, VolumeStats,
+        Point, RepositoryDamage, ResticSnapshot, VolumeStats,
         contents::{self, Contents, ManagerState, STATE},
         session::{Access, DATA, Files, Merged},
     },
@@ -18,7 +18,7 @@ use model::{
 };
 use serde::{Deserialize, Serialize};
 use std::{
-    collections::{BTreeMap, btree_map::Entry},
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
     fs::{self, File},
     io::{self, Write as _},
     os::unix::fs::{MetadataExt as _, OpenOptionsExt as _},
@@ -59,6 +59,8 @@ pub struct Scratch {
     pub(crate) births: BTreeMap<String, u64>,
     /// The manifests that are known before the data is saved, by saved path.
     pub(crate) manifests: BTreeMap<String, Manifest>,
+    /// The short ids of the snapshots that lack data.
+    pub(crate) damaged: BTreeSet<String>,
     /// The repository's snapshots when the session last listed them.
     listed: Option<Vec<ResticSnapshot>>,
     /// The snapshot that the session has saved since, with its short id, if it is a whole restore point.
@@ -75,6 +77,7 @@ impl Scratch {
             data,
             births: BTreeMap::new(),
             manifests: BTreeMap::new(),
+            damaged: BTreeSet::new(),
             listed: None,
             saved: None,
         })
@@ -131,6 +134,8 @@ impl Scratch {
         // a file that two runs wrote could pass that test.
         let has_exact_times = self.data.metadata().is_ok_and(|stat| stat.ctime_nsec() != 0);
         let parent = self.listed.as_ref().filter(|_| has_exact_times).and_then(|listed| parent(listed, host, &tags));
+        // restic reports an error for each file that the parent has lost, although it then saves the file again.
+        let parent = parent.filter(|id| !self.damaged.contains(RepositoryDamage::short_id(id)));
         let report = |done: Bytes| progress(format!("saving: {} of {}", Bytes(done.0.min(size)), Bytes(size)));
         let id = self.repository.save(host, &tags, parent, &report)?;
         let is_whole = tags.contains(&Point::closing_tag(1));

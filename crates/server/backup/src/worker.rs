@@ -72,9 +72,10 @@ impl Worker {
             }
             Task::CatchUp => encode_result(copies.catch_up()),
             Task::Discard(items) => encode_result(items.iter().try_for_each(|item| copies.discard(scratch, item))),
-            Task::Save { host, tags, contents, state } => {
+            Task::Save { host, tags, contents, state, damaged } => {
                 progress("computing digests".to_owned());
                 copies.finish(scratch)?;
+                scratch.damaged = damaged;
                 state.iter().try_for_each(|state| scratch.write(STATE, state))?;
                 encode_result(scratch.save(&host, tags, *contents, &progress))
             }

@@ -127,9 +127,19 @@ impl Point {
         })
     }
 
+    /// Whether the restore point is complete, and not known to be damaged.
+    pub const fn is_intact(&self) -> bool {
+        self.complete && !self.damaged
+    }
+
     /// Returns a one-line description of the restore point.
     pub fn summary(&self) -> String {
-        let (Self { id, time, size, series, .. }, state) = (self, if self.complete { "" } else { ", incomplete" });
+        let Self { id, time, size, series, .. } = self;
+        let state = match (self.damaged, self.complete) {
+            (true, _) => ", damaged",
+            (false, true) => "",
+            (false, false) => ", incomplete",
+        };
         format!("{id}  {time}  {size}, of the cluster founded {}{state}", series.cluster)
     }
 }

@@ -57,7 +57,15 @@ pub enum Task {
     /// Removes these items from the scratch directory, so that they are not saved.
     Discard(Vec<String>),
     /// Saves the scratch directory as a restic snapshot and returns its short id.
-    Save { host: String, tags: Vec<String>, contents: Box<Contents>, state: Option<ManagerState> },
+    Save {
+        host: String,
+        tags: Vec<String>,
+        contents: Box<Contents>,
+        state: Option<ManagerState>,
+        /// The short ids of the snapshots that lack data. No file is taken for unchanged because one of them has it.
+        #[serde(default)]
+        damaged: BTreeSet<String>,
+    },
     /// Reads and verifies the whole repository. Returns [`super::Findings`] if it is damaged, and otherwise null.
     Check,
     /// Takes corrupt files out of the repository and rebuilds its index, so that the next snapshot stores the lost data again.

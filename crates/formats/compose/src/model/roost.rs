@@ -54,6 +54,8 @@ records! {
         passphrase: String = REQUIRED,
         credentials: String,
         known_hosts: String,
+        s3_region: String,
+        s3_lookup: Option<BucketLookup>,
         every: Option<Duration>,
         keep: Option<u16>,
     }
@@ -115,6 +117,8 @@ impl field::Field for Percent {
 choices! {
     /// The engine of a [`Database`].
     Engine { #[default] Postgresql = "postgresql", Mysql = "mysql" }
+    /// How the requests of a [`Backup`] name its S3 bucket.
+    BucketLookup { #[default] Auto = "auto", Dns = "dns", Path = "path" }
     /// What a schedule does if the previous run has not ended.
     Overlap { #[default] Skip = "skip", Allow = "allow", Replace = "replace", Queue = "queue" }
     /// Which missed runs a schedule makes up for.

@@ -148,6 +148,8 @@ fn backup(own: &roost::Backup, subject: Subject) -> Backup {
         passphrase: secret(&own.passphrase),
         credentials: given(&own.credentials).map(|text| secret(&text)),
         known_hosts: given(&own.known_hosts),
+        s3_region: given(&own.s3_region),
+        s3_lookup: own.s3_lookup.and_then(|style| style.as_str().parse().ok()),
         every: own.every.map_or(defaults.every, span),
         keep: own.keep.map_or(defaults.keep, u32::from),
         ..defaults

@@ -70,6 +70,7 @@ impl Request<'_> {
                 "this backup was deleted and added again, and its earlier restore points have other data".to_owned()
             }
             Some(time) => format!("the newest restore point, of {time}, is not in the repository that this server sees"),
+            None if newest.damaged => "the newest restore point is damaged".to_owned(),
             None if !newest.complete => "the newest restore point is incomplete".to_owned(),
             None => return Ok(newest.clone()),
         };
@@ -121,17 +122,20 @@ impl Request<'_> {
         all.retain(|point| {
             point.series.subject == self.subject || self.is_foreign(point) && local_subject(&point.series.subject) == wanted
         });
+        if let Some(damage) = self.backup.and_then(|backup| backup.status.damage.as_ref()) {
+            all.iter_mut().for_each(|point| point.damaged = damage.affects_point(point));
+        }
         all
     }
 
-    /// Describes the newest complete point of each backup, any incomplete one that is its very newest, and the held points of a
+    /// Describes the newest intact point of each backup, any other one that is its very newest, and the held points of a
     /// deleted backup of the same name.
     fn candidates(self, points: &[Point]) -> Vec<String> {
         let mut seen: BTreeSet<(&Series, bool)> = BTreeSet::new();
         let mut lines = Vec::new();
         for point in points.iter().rev() {
             let is_former = self.is_of_deleted_backup(point) && self.is_held(point);
-            let is_newest = !seen.contains(&(&point.series, true)) && seen.insert((&point.series, point.complete));
+            let is_newest = !seen.contains(&(&point.series, true)) && seen.insert((&point.series, point.is_intact()));
             if !is_former && !is_newest {
                 continue;
             }

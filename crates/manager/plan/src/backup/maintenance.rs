@@ -73,7 +73,7 @@ pub fn choose_points(series: &Series, status: &Status, points: &[Point], asked: 
     }
     let ids: BTreeSet<&String> = asked.points.iter().collect();
     let chosen = ids.iter().map(|id| Point::find(points, id)).collect::<Result<Vec<_>>>()?;
-    let is_intact = |point: &Point| point.series == *series && point.complete && !point.damaged;
+    let is_intact = |point: &Point| point.series == *series && point.is_intact();
     let leaves_one = points.iter().any(|point| is_intact(point) && !ids.contains(&point.id));
     for point in chosen.iter().filter(|_| !asked.force) {
         let protections = [

@@ -194,3 +194,15 @@ fn a_repeated_command_keeps_its_flags() {
     let line = advice::command(&ClusterState::default(), &name("blog"), &asked);
     assert_eq!(line, r"roost backup restore blog --path 'it'\''s here' --replace");
 }
+
+#[test]
+fn a_damaged_point_is_restored_only_on_request() {
+    let own = series(2, DB);
+    let all = [saved(&own, 20, "s1", 900), saved(&own, 21, "s1", 900)];
+    let damage = api::backup::RepositoryDamage { snapshots: ["00000021".to_owned()].into(), ..Default::default() };
+    let status = Status { damage: Some(damage), ..Status::default() };
+    let details = request(&all, &own, &status).choose().unwrap_err().details;
+    assert_eq!(details.len(), 2);
+    assert!(details[0].contains(", damaged") && details[1].ends_with("restore --point 00000020"), "{details:?}");
+    assert_eq!(Request { id: Some("00000021"), ..request(&all, &own, &status) }.choose().unwrap().time, Timestamp(21));
+}

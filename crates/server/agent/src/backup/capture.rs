@@ -94,7 +94,7 @@ async fn copy(session: &mut Session<'_>, capture: Capture, mut sources: Sources,
 /// Copies data while its writers run, and returns whether the copy has converged. A share or pool that goes down makes the worker
 /// hang, so the copy is then abandoned.
 async fn copy_live(session: &mut Session<'_>, capture: &Capture, sources: &Sources) -> Result<bool> {
-    let (ctx, trees) = (session.ctx, sources.values().cloned().flatten().collect());
+    let (ctx, trees) = (session.ctx, sources.values().flat_map(BTreeMap::clone).collect());
     tokio::select! {
         biased;
         copied = session.run_task(Task::Copy(trees)) => Ok(copied?.as_bool().unwrap_or(false)),

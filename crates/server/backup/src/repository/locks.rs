@@ -60,13 +60,13 @@ impl Repository {
     }
 }
 
-/// Adds a hint to restic's error about a locked or full repository.
+/// Adds a hint to restic's error about a locked repository, or a failed write. SFTP does not say why a write has failed.
 fn with_advice(error: Error) -> Error {
     let said = error.details.join("\n").to_lowercase();
     if said.contains("already locked") {
         error.hint("if that process has ended: roost backup repair <name> --unlock")
-    } else if ["no space left", "quota", "storage full"].into_iter().any(|words| said.contains(words)) {
-        error.hint("to make room, lower --keep and run `roost backup prune <name>`, or run `roost backup forget <name> <point>`")
+    } else if said.contains("save(<") || said.contains("no space left") {
+        error.hint("if the repository is full, run `roost backup prune <name>` or `roost backup forget <name> <point>`")
     } else {
         error
     }

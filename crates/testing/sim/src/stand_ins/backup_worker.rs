@@ -7,7 +7,7 @@ use agent::BackupWorker;
 use api::{
     Bytes, Error, Result,
     backup::{
-        ResticSnapshot, VolumeStats,
+        Findings, Repaired, RepositoryLock, ResticSnapshot, VolumeStats,
         contents::{self, Contents, STATE},
         session::{Access, DATA, Reply, Task},
     },
@@ -16,7 +16,7 @@ use serde::Serialize;
 use serde_json::Value;
 use std::{
     cell::RefCell,
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs,
     hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
     io,
@@ -43,36 +43,58 @@ pub struct Snapshot {
     is_damaged: bool,
 }
 
+#[derive(Default)]
+struct Repository {
+    /// Oldest first.
+    snapshots: Vec<Snapshot>,
+    /// Locks that no process will remove. They block the tasks for which restic takes an exclusive lock.
+    locks: Vec<RepositoryLock>,
+    /// Whether the index lists corrupt data. As with restic, each new snapshot is then damaged too.
+    has_bad_files: bool,
+    /// Whether nothing can be written, not even a lock.
+    is_full: bool,
+}
+
 thread_local! {
-    /// The snapshots of each repository, oldest first, by location.
-    static REPOSITORIES: RefCell<BTreeMap<String, Vec<Snapshot>>> = const { RefCell::new(BTreeMap::new()) };
+    /// The repositories, by location.
+    static REPOSITORIES: RefCell<BTreeMap<String, Repository>> = const { RefCell::new(BTreeMap::new()) };
 }
 
 /// Returns the snapshots of a repository, oldest first.
 pub fn snapshots(repository: &str) -> Result<Vec<Snapshot>> {
-    with_repository(repository, |all| all.clone())
+    with_repository(repository, |own| own.snapshots.clone())
 }
 
 /// Makes the volumes in a repository's snapshots unreadable. Everything else can still be read.
 pub fn damage(repository: &str) -> Result<()> {
-    with_repository(repository, |all| all.iter_mut().for_each(|snapshot| snapshot.is_damaged = true))
+    with_repository(repository, |own| own.set_damaged(true))
 }
 
 /// Undoes [`damage`].
 pub fn repair(repository: &str) -> Result<()> {
-    with_repository(repository, |all| all.iter_mut().for_each(|snapshot| snapshot.is_damaged = false))
+    with_repository(repository, |own| own.set_damaged(false))
+}
+
+/// Makes a repository refuse all writes until one of its snapshots is deleted.
+pub fn fill(repository: &str) -> Result<()> {
+    with_repository(repository, |own| own.is_full = true)
+}
+
+/// Leaves a lock in a repository, as restic does when the machine `hostname` loses power.
+pub fn lock(repository: &str, hostname: &str) -> Result<()> {
+    with_repository(repository, |own| own.locks.push(RepositoryLock { id: hostname.to_owned(), hostname: hostname.to_owned() }))
 }
 
 /// Makes a repository's snapshots look like those of a cluster that was founded earlier.
 pub fn disown(repository: &str) -> Result<()> {
     let (prefix, other) = (ResticSnapshot::tag("cluster", ""), ResticSnapshot::tag("cluster", 1));
-    with_repository(repository, |all| {
-        let tags = all.iter_mut().flat_map(|snapshot| &mut snapshot.listed.tags);
+    with_repository(repository, |own| {
+        let tags = own.snapshots.iter_mut().flat_map(|snapshot| &mut snapshot.listed.tags);
         tags.filter(|tag| tag.starts_with(&prefix)).for_each(|tag| tag.clone_from(&other));
     })
 }
 
-fn with_repository<T>(location: &str, action: impl FnOnce(&mut Vec<Snapshot>) -> T) -> Result<T> {
+fn with_repository<T>(location: &str, action: impl FnOnce(&mut Repository) -> T) -> Result<T> {
     let missing = || Error::not_found(format!("there is no repository in {location}"));
     REPOSITORIES.with_borrow_mut(|all| all.get_mut(location).map(action).ok_or_else(missing))
 }
@@ -117,8 +139,9 @@ impl Worker {
     fn run(&mut self, task: Task) -> Result<Value> {
         match task {
             Task::Create => {
-                let existing = snapshots(&self.repository).unwrap_or_default();
-                REPOSITORIES.with_borrow_mut(|all| all.insert(self.repository.clone(), existing));
+                REPOSITORIES.with_borrow_mut(|all| {
+                    all.entry(self.repository.clone()).or_default();
+                });
                 Ok(Value::Null)
             }
             Task::List => encode(snapshots(&self.repository)?.into_iter().map(|one| one.listed).collect::<Vec<_>>()),
@@ -127,14 +150,18 @@ impl Worker {
                 self.copy().map_err(failed).and_then(encode)
             }
             Task::CatchUp => self.copy().map_err(failed).and_then(encode),
-            Task::Save { host, tags, contents, state } => {
+            Task::Discard(items) => items.iter().try_for_each(|item| self.discard(item)).map_err(failed).and_then(encode),
+            Task::Save { host, tags, contents, state, .. } => {
                 if let Some(state) = state {
                     let file = (PathBuf::from(STATE), Some(encode(state)?.to_string().into_bytes()));
                     write_tree(&Tree::from([file]), &self.data).map_err(failed)?;
                 }
-                encode(self.save(host, tags, contents)?)
+                encode(self.save(host, tags, *contents)?)
             }
-            Task::Check => snapshots(&self.repository)?.iter().try_for_each(Snapshot::check).and_then(encode),
+            Task::Check => with_repository(&self.repository, |own| own.check())?.and_then(encode),
+            Task::Repair => with_repository(&self.repository, Repository::repair)?.and_then(encode),
+            Task::Locks => with_repository(&self.repository, |own| own.locks.clone()).and_then(encode),
+            Task::Unlock(dead) => with_repository(&self.repository, |own| own.unlock(dead.as_deref())).and_then(encode),
             Task::Open(id) => {
                 let contents = self.find(&id)?.contents;
                 self.opened = Some(id);
@@ -144,15 +171,20 @@ impl Worker {
             Task::Fetch(only) => self.fetch(only.as_deref()).and_then(|()| encode(&self.data)),
             Task::State => serde_json::from_slice(&fs::read(self.data.join(STATE)).map_err(failed)?).map_err(failed),
             Task::Install { item, to, .. } => replace_tree(&self.data.join(item), &to).map_err(failed).and_then(encode),
-            Task::Forget(ids) => {
-                with_repository(&self.repository, |all| all.retain(|one| !ids.contains(&one.listed.id))).and_then(encode)
-            }
+            Task::Forget(ids) => with_repository(&self.repository, |own| own.forget(&ids))?.and_then(encode),
+            Task::MakeRoom(ids) => with_repository(&self.repository, |own| own.delete(&ids)).and_then(encode),
             Task::Merge { .. } => Err(Error::usage("the simulation does not restore single files")),
         }
     }
 
     fn copy(&self) -> io::Result<()> {
         self.sources.iter().try_for_each(|(item, from)| replace_tree(from, &self.data.join(item)))
+    }
+
+    fn discard(&mut self, item: &str) -> io::Result<()> {
+        self.sources.retain(|copied, _| !Path::new(copied).starts_with(item));
+        let copy = self.data.join(item);
+        if copy.exists() { fs::remove_dir_all(copy) } else { Ok(()) }
     }
 
     fn find(&self, id: &str) -> Result<Snapshot> {
@@ -171,7 +203,7 @@ impl Worker {
         let mut snapshot = Snapshot { listed, files, contents, is_damaged: false };
         let volumes = VolumeStats::tags(&snapshot.stats());
         snapshot.listed.tags.extend(volumes.into_iter().chain([size]));
-        with_repository(&self.repository, |all| all.push(snapshot)).map(|()| id)
+        with_repository(&self.repository, |own| own.add(snapshot))?.map(|()| id)
     }
 
     fn fetch(&self, only: Option<&[String]>) -> Result<()> {
@@ -179,6 +211,65 @@ impl Worker {
         snapshot.files.retain(|path, _| only.is_none_or(|items| items.iter().any(|item| path.starts_with(item))));
         snapshot.check()?;
         write_tree(&snapshot.files, &self.data).map_err(failed)
+    }
+}
+
+impl Repository {
+    fn set_damaged(&mut self, is_damaged: bool) {
+        self.has_bad_files = is_damaged;
+        self.snapshots.iter_mut().for_each(|snapshot| snapshot.is_damaged = is_damaged);
+    }
+
+    fn require_space(&self) -> Result<()> {
+        if self.is_full { Err(Error::failed("the repository has no space left")) } else { Ok(()) }
+    }
+
+    fn lock_exclusively(&self) -> Result<()> {
+        match self.locks.first() {
+            Some(lock) => Err(Error::failed(format!("the repository is already locked by {}", lock.hostname))),
+            None => self.require_space(),
+        }
+    }
+
+    fn unlock(&mut self, dead: Option<&[String]>) {
+        if dead.is_none_or(|dead| self.locks.iter().all(|lock| dead.contains(&lock.id))) {
+            self.locks.clear();
+        }
+    }
+
+    fn add(&mut self, snapshot: Snapshot) -> Result<()> {
+        self.require_space()?;
+        self.snapshots.push(Snapshot { is_damaged: self.has_bad_files, ..snapshot });
+        Ok(())
+    }
+
+    fn damaged_snapshots(&self) -> BTreeSet<String> {
+        self.snapshots.iter().filter(|one| one.check().is_err()).map(|one| one.listed.id.clone()).collect()
+    }
+
+    fn check(&self) -> Result<Option<Findings>> {
+        self.lock_exclusively()?;
+        let details: Vec<_> = self.snapshots.iter().filter_map(|one| Some(one.check().err()?.message)).collect();
+        let snapshots = if self.has_bad_files { BTreeSet::new() } else { self.damaged_snapshots() };
+        Ok((!details.is_empty()).then_some(Findings { has_bad_files: self.has_bad_files, snapshots, details }))
+    }
+
+    fn repair(&mut self) -> Result<Repaired> {
+        self.lock_exclusively()?;
+        self.has_bad_files = false;
+        Ok(Repaired { changes: Vec::new(), snapshots: self.damaged_snapshots() })
+    }
+
+    /// Removes snapshots. Like restic, it then fails if one that is left lacks data.
+    fn forget(&mut self, ids: &[String]) -> Result<()> {
+        self.lock_exclusively()?;
+        self.delete(ids);
+        self.snapshots.iter().try_for_each(Snapshot::check)
+    }
+
+    fn delete(&mut self, ids: &[String]) {
+        self.is_full &= ids.is_empty();
+        self.snapshots.retain(|one| !ids.contains(&one.listed.id));
     }
 }
 

@@ -3,7 +3,7 @@
 use super::{BackupContext, Completion, session::Session};
 use api::{
     Error, Result, Timestamp,
-    backup::{Findings, Repaired, RepositoryDamage, session::Task},
+    backup::{Findings, Repaired, RepositoryDamage, Status, session::Task},
     project::ProjectScope,
 };
 use cluster::clock;
@@ -16,6 +16,11 @@ impl BackupContext {
         let all = self.backups.in_scope(&cached.state, ProjectScope::All);
         let sharing = all.iter().filter(|other| other.spec.to.trim_end_matches('/') == self.spec.to.trim_end_matches('/'));
         sharing.filter_map(|other| other.status_in(&cached).damage).max_by_key(|damage| damage.updated).unwrap_or_default()
+    }
+
+    /// Returns the backup's status, with the damage that any backup has found in its repository.
+    pub(super) fn status_with_damage(&self) -> Status {
+        Status { damage: Some(self.damage()), ..self.status() }
     }
 
     /// Stores the record of damage, if it has changed.

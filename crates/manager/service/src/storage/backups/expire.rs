@@ -4,7 +4,7 @@
 use super::{BackupContext, Completion, locks, session::Session};
 use api::{
     Error, Result,
-    backup::{Hold, ResticSnapshot, Series, Status, VolumeStats, session::Task},
+    backup::{Hold, ResticSnapshot, Series, VolumeStats, session::Task},
 };
 use base::sync::IgnorePoison as _;
 use cluster::{Transaction, clock};
@@ -68,7 +68,7 @@ pub async fn forget(session: &mut Session, snapshots: Vec<String>) -> Result<Vec
 }
 
 pub fn apply_retention(job: &BackupContext, saved: &[ResticSnapshot]) -> Result<Expiry> {
-    let status = Status { damage: Some(job.damage()), ..job.status() };
+    let status = job.status_with_damage();
     Ok(Retention { series: &job.series(), spec: &job.reload()?.spec, status: &status, now: clock::now() }.apply(saved))
 }
 

@@ -63,8 +63,10 @@ impl Missing {
 pub async fn run(job: &BackupContext, has_written: &mut bool) -> Result<Completion> {
     locks::remove_dead(job).await;
     let repairs = Box::pin(damage::repair_if_due(job)).await;
-    let Completion { summary, warnings } = save(job, has_written).await?;
-    Ok(Completion { summary, warnings: [repairs, warnings].concat() })
+    match save(job, has_written).await {
+        Ok(Completion { summary, warnings }) => Ok(Completion { summary, warnings: [repairs, warnings].concat() }),
+        Err(error) => Err(Error { details: [error.details, repairs].concat(), ..error }),
+    }
 }
 
 async fn save(job: &BackupContext, has_written: &mut bool) -> Result<Completion> {
@@ -95,14 +97,15 @@ async fn save(job: &BackupContext, has_written: &mut bool) -> Result<Completion>
     tags.extend(lineage::tags(job, &earlier));
     let omitted = [omitted::truncate(missing.warnings), warnings.clone()].concat();
     let contents = Box::new(Contents { images, has_state: state.is_some(), omitted, ..contents });
-    let id: String = session.task(Task::Save { host: lead.to_string(), tags, contents, state }).await?;
+    let damaged = job.damage().snapshots;
+    let id: String = session.task(Task::Save { host: lead.to_string(), tags, contents, state, damaged }).await?;
     *has_written = true;
     let listed = session.list().await?;
     let point = Point::find(&Point::from_snapshots(&listed), &id)?;
     job.backups.last_listing.set(job, listed);
     session.close().await;
     if !point.complete || !missing.errors.is_empty() {
-        return Err(incomplete_error(&id, missing.errors));
+        return Err(incomplete_error(&id, missing.errors, warnings));
     }
     job.update_status(|status| (status.saved, status.size, status.server) = (Some(time), Some(point.size), Some(lead.clone())))
         .await?;
@@ -156,10 +159,12 @@ fn is_moving(state: &ClusterState, job: &Name) -> bool {
     volumes.any(|name| state.volumes.get(name).is_some_and(|volume| volume.moving.is_some()))
 }
 
-fn incomplete_error(id: &str, missing: Vec<Error>) -> Error {
+/// Returns the error of a run that lacks data. A failed run has no warnings of its own, so they end the details.
+fn incomplete_error(id: &str, missing: Vec<Error>, warnings: Vec<String>) -> Error {
     let mut lines = missing.into_iter().flat_map(|error| [error.message].into_iter().chain(error.details));
     let why = lines.next().unwrap_or_else(|| "the servers do not all see the same repository".to_owned());
-    Error { details: omitted::truncate(lines.collect()), ..Error::failed(format!("restore point {id} is incomplete: {why}")) }
+    let details = omitted::truncate(lines.chain(warnings).collect());
+    Error { details, ..Error::failed(format!("restore point {id} is incomplete: {why}")) }
 }
 
 pub(super) async fn export_store(Backups { cluster, authority, .. }: &Backups) -> Result<ManagerState> {
@@ -246,7 +251,8 @@ async fn save_other_servers(job: &BackupContext, parts: Vec<(Name, Part)>, tags:
 
 async fn save_server(job: &BackupContext, server: &Name, part: &Part, tags: Vec<String>) -> Result<(Contents, Skipped)> {
     let Captured { mut session, contents, skipped, .. } = capture(job, server, part).await?;
-    let task = Task::Save { host: server.to_string(), tags, contents: Box::new(contents.clone()), state: None };
+    let damaged = job.damage().snapshots;
+    let task = Task::Save { host: server.to_string(), tags, contents: Box::new(contents.clone()), state: None, damaged };
     session.task::<String>(task).await?;
     session.close().await;
     Ok((contents, skipped))

@@ -7,7 +7,9 @@ mod files;
 mod jobs;
 mod long;
 mod mirrors;
+mod remote_faults;
 mod retention;
+mod shares;
 mod volumes;
 
 use crate::{TIMEOUT, ok, script, words};
@@ -45,6 +47,16 @@ fn repository(lab: &Lab) -> String {
 
 /// The command line that runs restic directly on the test repository.
 const RESTIC: &str = "restic --no-cache --quiet -r repository -p passphrase";
+
+/// Starts an SFTP server on port 2222 of s1. It accepts the key in the file `key`. The file `host.known` lists its own key for
+/// `address`, and `key.known` a wrong one.
+fn start_sshd(lab: &Lab, address: &str) {
+    let server = r#"for key in key host; do ssh-keygen -qt ed25519 -N '' -f $key; echo "[$address]:2222 $(cat $key.pub)" > $key.known; done
+        chmod 755 /run; mkdir -p /run/sshd; /usr/sbin/sshd -f /dev/null -p 2222 -h "$PWD/host" -E /run/sshd.log -o StrictModes=no \
+        -o KexAlgorithms=curve25519-sha256 -o UsePAM=yes -o "AuthorizedKeysFile=$PWD/key.pub" -o 'Subsystem=sftp internal-sftp'
+        until grep -q listening /run/sshd.log; do sleep 0.05; done"#;
+    sh(lab, "s1", &format!("address={address}\n{server}"));
+}
 
 fn backup_view(lab: &Lab, name: &str) -> BackupView {
     let all: Vec<BackupView> = serde_json::from_str(&lab.roost(&words("backup list -o json")).stdout).unwrap();

@@ -1,8 +1,8 @@
 //! Tests backing up a volume, and repositories that are shared, damaged, missing, full or reached over SFTP.
 
 use super::{
-    PASSPHRASE, RESTIC, assert_no_leftovers, backup_view, file, repository, restore_points, run_idle, sh, wait_for_volumes,
-    with_passphrase,
+    PASSPHRASE, RESTIC, assert_no_leftovers, backup_view, file, repository, restore_points, run_idle, sh, start_sshd,
+    wait_for_volumes, with_passphrase,
 };
 use crate::{TIMEOUT, fails, ok, script, tree, volume_dir};
 use lab::{Lab, eventually};
@@ -125,11 +125,7 @@ fn check_missing_and_full_disks(lab: &Lab) {
 }
 
 fn check_sftp(lab: &Lab) {
-    let server = r#"for key in key host; do ssh-keygen -qt ed25519 -N '' -f $key; echo "[127.0.0.1]:2222 $(cat $key.pub)" > $key.known; done
-        chmod 755 /run; mkdir -p /run/sshd; /usr/sbin/sshd -f /dev/null -p 2222 -h "$PWD/host" -E /run/sshd.log -o StrictModes=no \
-        -o KexAlgorithms=curve25519-sha256 -o UsePAM=yes -o "AuthorizedKeysFile=$PWD/key.pub" -o 'Subsystem=sftp internal-sftp'
-        until grep -q listening /run/sshd.log; do sleep 0.05; done"#;
-    sh(lab, "s1", server);
+    start_sshd(lab, "127.0.0.1");
     let to = with_passphrase(lab, &format!("sftp://root@127.0.0.1:2222/{}", file(lab, "repository")));
     let add =
         |known| format!("backup add data -n far --to {to} --ssh-key {} --known-hosts {}", file(lab, "key"), file(lab, known));

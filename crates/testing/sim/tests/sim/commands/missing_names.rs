@@ -33,6 +33,7 @@ const MISSING: &str = "
     server set-subnet nope 10.0.9.0/24; server delete nope; registry delete nope.test
     backup set nope --keep 1; backup show nope; backup points nope; backup run nope; backup prove nope
     backup restore nope; backup cancel nope; backup release nope; backup delete nope
+    backup prune nope; backup forget nope 4f2a91c7; backup repair nope
     config set nope FILE; config show nope; config history nope; config rollback nope; config rollback cf 9
     config delete nope
     db show nope; db delete nope; db shell nope; db grant nope u d; db revoke nope u; db password nope u

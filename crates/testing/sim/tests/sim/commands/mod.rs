@@ -2,6 +2,7 @@
 
 mod access;
 mod apps;
+mod backups;
 mod channels;
 mod compose;
 mod compose_addresses;

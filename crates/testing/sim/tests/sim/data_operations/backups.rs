@@ -130,6 +130,27 @@ fn a_proof_that_is_cancelled_while_its_copy_runs_removes_the_copy() {
 }
 
 #[test]
+fn a_point_is_removed_from_a_full_repository_whenever_the_manager_dies() {
+    Case::new(OperationKind::BackupMaintenance, 1).shortened().kill_at_every_commit(
+        async |cluster| {
+            set_up_without_check(cluster).await;
+            backup_worker::fill(REPOSITORY).unwrap();
+        },
+        async |cluster| {
+            let id = backup_worker::snapshots(REPOSITORY)?.remove(0).listed.id;
+            request(cluster, Method::POST, &format!("{BACKUP}/forget"), json!({ "points": [id], "force": true })).await
+        },
+        async |cluster, ended| {
+            assert_eq!(ended.state, OperationState::Succeeded, "{ended:?}");
+            let status = cluster.root.get::<Vec<BackupView>>(backup::STATUS).await.unwrap().remove(0).status;
+            assert_eq!((saved_rows().len(), status.saved, status.proven_point), (0, None, None));
+            fixtures::run_to_success(cluster, &format!("{BACKUP}/run"), Value::Null).await;
+            assert_eq!(saved_rows(), [NEW_ROWS]);
+        },
+    );
+}
+
+#[test]
 fn a_proof_of_a_damaged_repository_fails() {
     sim::test(1, async |cluster| {
         set_up(cluster).await;

@@ -121,6 +121,10 @@ fn a_shared_repository_restores_only_the_projects_own_points() {
         for line in ["backup run daily", "backup release daily", "backup restore daily --as copy"] {
             alice(lab, line).assert_code(5);
         }
+        root(lab, &format!("--project shop backup forget daily {point} --force")).assert_code(3);
+        for line in ["backup prune daily", "backup repair daily", &format!("backup forget daily {point}")] {
+            alice(lab, line).assert_code(5);
+        }
         assert_eq!(alice(lab, "volume list -q").text(), "data");
     });
 }

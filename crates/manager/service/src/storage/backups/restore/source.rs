@@ -84,7 +84,8 @@ impl Source {
 
 /// Chooses the restore point. Also returns the warning about that choice, if there is one.
 fn choose_point(job: &BackupContext, asked: &BackupRestore, snapshots: &[ResticSnapshot]) -> Result<(Point, Option<String>)> {
-    let (series, status, command) = (job.series(), job.status(), advice::command(&job.cluster_state(), &job.name, asked));
+    let (series, status, command) =
+        (job.series(), job.status_with_damage(), advice::command(&job.cluster_state(), &job.name, asked));
     let backup = Some(Reader { series: &series, status: &status, created: job.created });
     let (id, now) = (asked.point.as_deref(), cluster::clock::now());
     let request = Request { snapshots, subject: &series.subject, id, backup, now, command: &command };
