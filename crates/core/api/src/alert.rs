@@ -38,7 +38,7 @@ pub enum Condition {
     AddressSplit,
     /// The latest run of a scheduled job failed.
     RunFailed,
-    /// A server's disk or a volume is full, or soon will be.
+    /// A server's disk, a volume, a share or a pool is full, or soon will be.
     DiskFull,
     /// A backup failed or is overdue.
     BackupFailed,
@@ -52,7 +52,7 @@ pub enum Condition {
     DeliveryFailed,
     /// A certificate is not being issued or renewed.
     CertificateExpiring,
-    /// The replica of a database or volume is behind.
+    /// The replica of a database or volume is behind, or a pool lacks copies.
     ReplicaBehind,
     /// A project has nearly used a quota.
     QuotaNearlyUsed,

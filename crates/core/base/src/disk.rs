@@ -46,11 +46,15 @@ pub fn reclaimable_bytes(note: &Path, path: &Path) -> u64 {
 ///
 /// The file has no name, so nothing in the directory changes. On a file system without such files, it briefly has `name`.
 pub fn test_write(directory: &Path, name: &str) -> Option<String> {
-    let tested = match simulation::installed() {
+    describe_fault(&try_write(directory, name).err()?)
+}
+
+/// Like [`test_write`], but returns any error, including a lack of space.
+pub fn try_write(directory: &Path, name: &str) -> io::Result<()> {
+    match simulation::installed() {
         Some(environment) => environment.access_disk(DiskAccess::Test, directory),
         None => write_temporary_file(directory, name),
-    };
-    describe_fault(&tested.err()?)
+    }
 }
 
 fn write_temporary_file(directory: &Path, name: &str) -> io::Result<()> {
@@ -67,7 +71,8 @@ fn write_temporary_file(directory: &Path, name: &str) -> io::Result<()> {
     }
 }
 
-fn describe_fault(error: &io::Error) -> Option<String> {
+/// Describes the error of a test write, if it shows a fault of the disk.
+pub fn describe_fault(error: &io::Error) -> Option<String> {
     match error.raw_os_error().map(Errno::from_raw) {
         Some(Errno::ENOSPC | Errno::EDQUOT | Errno::ENOENT | Errno::ENOMEM | Errno::EMFILE | Errno::ENFILE) => None,
         Some(Errno::EROFS) => Some("the file system is read-only".to_owned()),

@@ -3,7 +3,7 @@
 use model::{
     Name,
     resource::share::Export,
-    volume::shared_storage::{AssignedSource, Check, SourceReport},
+    volume::shared_storage::{AssignedSource, Check, SourceReport, Survey},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,6 +15,9 @@ use std::{
 pub trait SharedStorage: Send + Sync {
     /// Checks a share or pool from this server. The manager requests the check before it stores a change.
     fn check(&self, check: &Check) -> model::Result<Export>;
+
+    /// Examines the copies that this server's parts of a pool have now. The manager asks before it removes a part.
+    fn survey(&self, pool: &Name) -> model::Result<Survey>;
 
     /// Records the shares and pools that this server should have, which the other methods then apply. Does not block.
     fn assign(&self, server: &Name, sources: &BTreeMap<Name, AssignedSource>);

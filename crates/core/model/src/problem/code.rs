@@ -118,6 +118,10 @@ pub enum ProblemCode {
     MountFailed,
     /// A share or pool has used `percent` of its space, which is nearly all.
     StorageFull,
+    /// A share or pool has no space for a write on `server`. `place` is a part's directory, or the mount.
+    StorageNoSpace,
+    /// A part of a pool is served on `peer`, but `server` cannot connect to its `port`.
+    PartUnreachable,
     /// A pool has `count` files whose copies disagree.
     SplitBrain,
     /// A pool has `count` chunks without any copy.
@@ -186,6 +190,8 @@ impl ProblemCode {
             Self::PartDown => "{server}:{path}: {fault}",
             Self::MountFailed => "the mount on {server}: {error}",
             Self::StorageFull => "it is {percent}% full",
+            Self::StorageNoSpace => "{place} on {server} has no space left",
+            Self::PartUnreachable => "{server} cannot connect to {peer}: let TCP port {port} through",
             Self::SplitBrain => "files in split brain: {count}",
             Self::ChunksLost => "chunks without any copy: {count}",
             Self::TooFewReplicas => "it has too few servers for {replicas} replicas",

@@ -47,7 +47,7 @@ pub enum PoolType {
 pub struct Part {
     /// The server that has the directory.
     pub server: Name,
-    /// The directory's path. When the directory is added to the pool, it must be empty or not exist.
+    /// The directory's path. When the directory is added to the pool, it must be empty, missing, or a former part of the pool.
     pub path: String,
     /// The port on which the directory is served, which also identifies it in the pool. Use 0 to add a new directory.
     #[serde(default)]
@@ -100,6 +100,12 @@ impl Pool {
     /// Whether the directory at this index of `parts` is a GlusterFS arbiter, which keeps file names and attributes but no data.
     pub fn is_arbiter(&self, index: usize) -> bool {
         self.kind == PoolType::Gluster && self.replicas == 2 && index % REPLICA_SET_SIZE == REPLICA_SET_SIZE - 1
+    }
+
+    /// Returns the indices in `parts` of the GlusterFS replica set that contains this index.
+    pub const fn replica_set(index: usize) -> Range<usize> {
+        let first = index - index % REPLICA_SET_SIZE;
+        first..first + REPLICA_SET_SIZE
     }
 
     fn validate_layout(&self) -> Option<String> {

@@ -39,7 +39,7 @@ pub enum StorageState {
     /// Nothing is wrong.
     #[default]
     Healthy,
-    /// All storage directories are up, and missing copies are being rebuilt.
+    /// All storage directories are up, and missing copies are being rebuilt, or a change is not yet confirmed by a test write.
     Healing,
     /// The storage is usable, but a storage directory or a mount is down, or data is damaged.
     Degraded,

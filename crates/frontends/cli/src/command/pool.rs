@@ -55,13 +55,13 @@ pub enum Command {
     Grow {
         #[command(flatten)]
         pool: PoolArgs,
-        /// The new directories, which must be empty or not exist yet; for gluster, in sets of three
+        /// The new directories, which must be empty, missing, or former parts of the pool; for gluster, in sets of three
         #[arg(required = true, value_name = "SERVER:PATH")]
         parts: Vec<Part>,
     },
     /// Replace a part whose server or disk is lost
     ///
-    /// The pool copies the data to the new part.
+    /// The pool copies the data to the new part. The command is refused unless the other parts have the old one's data.
     ///
     /// Example: roost pool replace tank s3 s4:/srv/tank
     Replace {
@@ -69,13 +69,14 @@ pub enum Command {
         pool: PoolArgs,
         /// The part to replace: SERVER, or SERVER:PATH
         old: String,
-        /// The new directory, which must be empty or not exist yet
+        /// The new directory, which must be empty, missing, or a former part of the pool
         #[arg(value_name = "SERVER:PATH")]
         new: Part,
     },
     /// Promote the most up-to-date metalogger of a MooseFS pool whose master is permanently lost
     ///
-    /// The old master's server leaves the pool. Containers that use the pool are restarted.
+    /// The old master's server leaves the pool, unless Roost has stopped the master and no change is lost. Containers that use
+    /// the pool are restarted.
     ///
     /// Example: roost pool promote tank --i-have-stopped s1
     Promote {

@@ -2,7 +2,7 @@
 //!
 //! *Invariant:* a cause is another problem that was detected at the same moment, and never belongs to another project.
 
-use super::{AlertKey, Detection, Inputs, Symptom, disks};
+use super::{AlertKey, Detection, Inputs, Symptom, disks, shared_storage};
 use crate::{diagnosis, resource::proxy::backends::named_workload, storage::shared};
 use api::{
     ClusterState, Name,
@@ -56,7 +56,7 @@ pub(super) fn link(inputs: &Inputs<'_>, found: &mut Detection) {
 fn is_fault(inputs: &Inputs<'_>, key: &AlertKey) -> bool {
     match key.condition {
         Condition::ServerLost => false,
-        Condition::DiskFull => disks::is_full(inputs, &key.object),
+        Condition::DiskFull => disks::is_full(inputs, &key.object) || shared_storage::is_full(inputs, &key.object),
         condition => condition.is_critical(),
     }
 }

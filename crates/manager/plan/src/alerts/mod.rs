@@ -7,6 +7,7 @@ mod disks;
 mod incidents;
 mod paths;
 mod service_probes;
+mod shared_storage;
 mod sites;
 mod tracker;
 mod undone_work;
@@ -135,6 +136,7 @@ pub fn detect(inputs: &Inputs<'_>) -> Detection {
     disks::detect(inputs, &mut found);
     data::detect(inputs, &mut found);
     writes::detect(inputs, &mut found);
+    shared_storage::detect(inputs, &mut found);
     undone_work::detect(inputs, &mut found);
     // These two steps read what all detectors have found.
     dependencies::link(inputs, &mut found);

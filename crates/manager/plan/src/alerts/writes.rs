@@ -1,9 +1,9 @@
-//! Detects disks, volumes, host directories, shares and pools that cannot be written.
+//! Detects disks, volumes and host directories that cannot be written.
 
 use super::{AlertKey, Detection, Inputs, Symptom};
 use crate::{
     diagnosis::{unwritable_directories, unwritable_directory},
-    storage::{shared, volume::is_shared},
+    storage::volume::is_shared,
 };
 use api::{
     Name,
@@ -13,8 +13,6 @@ use api::{
     problem::{Problem, ProblemCode},
     project::ProjectId,
     report::Report,
-    resource::Record,
-    volume::shared_health::StorageState,
 };
 
 pub(super) fn detect(inputs: &Inputs<'_>, found: &mut Detection) {
@@ -26,7 +24,6 @@ pub(super) fn detect(inputs: &Inputs<'_>, found: &mut Detection) {
         }
     }
     directories(inputs, found);
-    found.symptoms.extend(shared::sources(state).filter_map(|(record, _)| storage(inputs, record)));
     for key in inputs.firing.iter().filter(|key| key.condition == Condition::DiskFailing) {
         let server = state.servers.get(key.object.name.as_str()).filter(|_| key.object.kind == ObjectKind::Server);
         if server.is_some_and(|server| state.liveness(&server.name) != Liveness::Alive) {
@@ -35,7 +32,7 @@ pub(super) fn detect(inputs: &Inputs<'_>, found: &mut Detection) {
     }
 }
 
-fn disk_key(server: &Name, project: ProjectId) -> AlertKey {
+pub(super) fn disk_key(server: &Name, project: ProjectId) -> AlertKey {
     AlertKey { condition: Condition::DiskFailing, project, object: ObjectRef::new(ObjectKind::Server, server) }
 }
 
@@ -75,20 +72,4 @@ fn directories(inputs: &Inputs<'_>, found: &mut Detection) {
         let symptom = Symptom::new(summary, problem.to_string(), format!("roost why {name}"));
         found.symptoms.insert(AlertKey::new(Condition::DiskFailing, ObjectRef::new(kind, name)), symptom);
     }
-}
-
-/// Describes a share or pool that is down, or to which a test write has failed.
-fn storage(inputs: &Inputs<'_>, record: &Record) -> Option<(AlertKey, Symptom)> {
-    let (health, kind, name) = (shared::health(inputs.state, record)?, record.spec.kind(), &record.name);
-    let (what, problem) = if health.state == StorageState::Down {
-        ("is down", health.coded_problems.first()?)
-    } else {
-        ("refuses writes", health.coded_problems.iter().find(|problem| problem.code == ProblemCode::StorageUnwritable)?)
-    };
-    let root = health.parts.iter().find_map(|part| {
-        let disk = inputs.state.disk_problem(&part.server).map(|_| disk_key(&part.server, ProjectId::DEFAULT));
-        disk.or_else(|| inputs.lost(&part.server, ProjectId::DEFAULT))
-    });
-    let symptom = Symptom::new(format!("{} {name} {what}", kind.as_str()), problem.to_string(), format!("roost why {name}"));
-    Some((AlertKey::new(Condition::DiskFailing, ObjectRef::new(kind, name)), Symptom { root, ..symptom }))
 }

@@ -100,7 +100,7 @@ fn routes(engine: &Engine) -> Router {
         .route(model::network::request_counters::PATH, post(request_counters::read))
         .route(model::path::SCRAPE, get(metrics::scrape))
         .route(PORTS, get(logs_and_stats::ports))
-        .route(model::volume::shared_storage::CHECK_PATH, post(shared_storage::check))
+        .merge(shared_storage::routes())
         .merge(reachability::routes())
         .route(MANAGER, post(manager_moved))
         .route(model::path::TRUST, get(trust::show).post(trust::renew))

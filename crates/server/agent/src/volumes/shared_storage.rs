@@ -61,8 +61,7 @@ async fn run_source(
         let Some(report) = Scope::blocking(move || reconcile_source(&own, driver.as_ref(), &source)).await? else {
             return Ok(name);
         };
-        let is_well = !matches!(report.mount, MountState::Failed(_))
-            && report.parts.iter().all(|part| part.fault.is_none() && part.orphaned.is_none() && part.pending == 0);
+        let is_well = report.is_steady();
         let pause = if is_well { RECONCILE_INTERVAL } else { backoff.next_delay() };
         if tokio::time::timeout(pause, wakes.changed()).await.is_ok() || is_well {
             backoff.reset();

@@ -9,7 +9,10 @@ use super::{
 use model::{
     Bytes, Error,
     resource::share::{Export, validate_path},
-    volume::{Driver, shared_storage::Check},
+    volume::{
+        Driver,
+        shared_storage::{Check, Membership},
+    },
 };
 use nix::{
     errno::Errno,
@@ -47,7 +50,7 @@ pub fn find_library(file: &str) -> Option<PathBuf> {
 }
 
 pub fn check(check: &Check) -> io::Result<Export> {
-    let Check::Directory { driver, source, path, port, claim } = check else {
+    let Check::Directory { driver, source, path, port, claim, pool } = check else {
         return require_nfs_client().map(|()| Export::default());
     };
     validate_path(path).map_or(Ok(()), |complaint| refuse(Error::usage(complaint)))?;
@@ -56,14 +59,25 @@ pub fn check(check: &Check) -> io::Result<Export> {
     let disk = check_disk(path, *driver)?;
     if *driver == Driver::Nfs {
         claim.then(|| fs::create_dir_all(path)).transpose()?;
-    } else if entries(path).any(|entry| entry != part::CLAIM_FILE && entry != "lost+found") {
-        return refuse(Error::conflict(format!("{} is not empty: a new part needs an empty directory", path.display())));
+    } else if let Some(refusal) = refusal_of_contents(path, pool.as_ref()) {
+        return refuse(refusal);
     } else if *claim {
         path.parent().map(fs::create_dir_all).transpose()?;
         create_private_dir(path)?;
         part::claim(path, source, *port)?;
     }
     Ok(Export { kernel: is_kernel_nfs_running(), disk })
+}
+
+/// Returns why a directory cannot become a part. It must be empty, or be a former part that may return to the existing `pool`.
+fn refusal_of_contents(path: &Path, pool: Option<&Membership>) -> Option<Error> {
+    let why = match part::membership(path).zip(pool) {
+        Some((own, pool)) if own.may_return_to(pool) => return None,
+        Some((own, pool)) if own.is_of(pool) => "it left the pool with a former master, and cannot return",
+        _ if entries(path).all(|entry| entry == part::CLAIM_FILE || entry == "lost+found") => return None,
+        _ => "a new part needs an empty directory",
+    };
+    Some(Error::conflict(format!("{} is not empty: {why}", path.display())))
 }
 
 /// Checks that the kernel has an NFS client by attempting a mount without a server. The mount always fails, but it loads the
@@ -111,11 +125,32 @@ fn check_disk(path: &Path, driver: Driver) -> io::Result<String> {
     let (point, kind) = above.max_by_key(|(point, _)| point.as_os_str().len()).unwrap_or_default();
     let room = statvfs(existing)?;
     let free = Bytes(room.blocks_available() * room.fragment_size());
-    if driver != Driver::Nfs && free < FREE_MIN {
+    // A MooseFS part that is taken back brings its data, and may have the last copies.
+    let brings_data = driver == Driver::Moosefs && part::has_been_used(path);
+    if driver != Driver::Nfs && !brings_data && free < FREE_MIN {
         return refuse(Error::not_placed(format!("{} has {free} free, and a part needs {FREE_MIN}", path.display())));
     }
     if UNSUPPORTED_FILE_SYSTEMS.iter().any(|unfit| kind.starts_with(unfit)) {
         return refuse(Error::usage(format!("{} is on {kind}: use a local disk with ext4, xfs, btrfs or zfs", path.display())));
     }
     Ok(point.display().to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use model::Timestamp;
+
+    #[test]
+    fn a_directory_with_files_is_accepted_only_as_a_former_part_of_the_same_pool() {
+        let top = tempfile::tempdir().unwrap();
+        let of = |created, master| Membership { server: "s1".parse().unwrap(), created: Timestamp(created), master: Some(master) };
+        let pools = [None, Some(of(1, 7500)), Some(of(1, 7501)), Some(of(2, 7500))];
+        let accepted = || pools.each_ref().map(|pool| refusal_of_contents(top.path(), pool.as_ref()).is_none());
+        assert_eq!(accepted(), [true; 4]);
+        fs::create_dir(top.path().join("chunks")).unwrap();
+        assert_eq!(accepted(), [false; 4]);
+        fs::write(top.path().join(".roost-pool"), r#"{"server":"s1","created":1,"master":7500}"#).unwrap();
+        assert_eq!(accepted(), [false, true, false, false]);
+    }
 }

@@ -35,9 +35,20 @@ pub fn start_ticks(pid: u32) -> Option<u64> {
 /// Stops each daemon in the directory `home` for whose name `keep` returns false. They stop in name order, so a MooseFS master
 /// stops after the daemons that must disconnect from it.
 pub fn retain(home: &Path, keep: impl Fn(&str) -> bool) -> io::Result<()> {
+    names(home).iter().filter(|name| !keep(name)).try_for_each(|name| Daemon(home.join(name)).stop())
+}
+
+/// Kills each daemon in the directory `home` whose name ends with `suffix`. One that does not end does not spare the others.
+pub fn kill_all(home: &Path, suffix: &str) -> io::Result<()> {
+    let chosen = names(home).into_iter().filter(|name| name.ends_with(suffix));
+    let outcomes: Vec<_> = chosen.map(|name| Daemon(home.join(name)).kill()).collect();
+    outcomes.into_iter().collect()
+}
+
+fn names(home: &Path) -> Vec<String> {
     let mut names: Vec<_> = entries(home).filter_map(|file| file.strip_suffix(".process").map(str::to_owned)).collect();
     names.sort();
-    names.iter().filter(|name| !keep(name)).try_for_each(|name| Daemon(home.join(name)).stop())
+    names
 }
 
 impl Daemon {

@@ -11,12 +11,14 @@ mod dht_layout;
 mod external;
 mod firewall;
 mod gluster;
+mod heal_index;
 mod moosefs;
 mod mount;
 mod mount_table;
 mod nfs;
 mod part;
 mod subprocess;
+mod survey;
 mod volumes;
 mod worker;
 mod write_probes;
@@ -28,11 +30,11 @@ use base::sync::IgnorePoison as _;
 use context::{Context, write_if_changed};
 use driver::{shared_storage::SharedStorage, volume::Volumes};
 use model::{
-    Name,
+    Error, Name,
     resource::{pool::PoolType, share::Export},
     volume::{
         Driver,
-        shared_storage::{AssignedSource, Check, MountState, Source, SourceReport},
+        shared_storage::{AssignedSource, Check, MountState, Source, SourceReport, Survey},
     },
 };
 use std::{
@@ -60,6 +62,7 @@ struct DesiredSources {
 struct SourceState {
     mount: mount::MountMonitor,
     gluster: gluster::Gluster,
+    moosefs: moosefs::Moosefs,
     write_probes: write_probes::WriteProbes,
 }
 
@@ -103,29 +106,43 @@ impl SharedDriver {
     }
 
     fn reconcile(&self, here: Context<'_>, state: &mut SourceState, in_use: bool) -> io::Result<SourceReport> {
-        let (parts, client) = match &here.assigned.source {
-            Source::Share(share) => (nfs::serve(here, share, || self.export_all()), nfs::client(here, share)),
-            Source::Pool(pool) if pool.kind == PoolType::Gluster => {
-                (state.gluster.serve(here, pool)?, gluster::client(here, pool))
+        let mut report = SourceReport { changed: here.assigned.changed, ..SourceReport::default() };
+        let failed = state.write_probes.test_disks(here);
+        let client = match &here.assigned.source {
+            Source::Share(share) => {
+                report.parts = nfs::serve(here, share, || self.export_all());
+                nfs::client(here, share)
             }
-            Source::Pool(pool) => (moosefs::serve(here, pool)?, moosefs::client(here, pool)),
-            Source::External(directory) => (Vec::new(), Ok(Some(mount::MountMethod::External(directory.clone())))),
+            Source::Pool(pool) if pool.kind == PoolType::Gluster => {
+                report.unreachable = survey::unreachable_parts(here, pool);
+                report.parts = state.gluster.serve(here, pool, &failed)?;
+                gluster::client(here, pool)
+            }
+            Source::Pool(pool) => {
+                report.unreachable = survey::unreachable_parts(here, pool);
+                (report.parts, report.unconfirmed) = state.moosefs.serve(here, pool, &failed)?;
+                moosefs::client(here, pool)
+            }
+            Source::External(directory) => Ok(Some(mount::MountMethod::External(directory.clone()))),
         };
         let mount = client.and_then(|client| state.mount.ensure(here, client, in_use));
-        let report = SourceReport {
-            changed: here.assigned.changed,
-            parts,
-            mount: mount.unwrap_or_else(|error| MountState::Failed(subprocess::error_message(&error))),
-            problems: Vec::new(),
-        };
-        let problems = state.write_probes.advance(here, &report);
-        Ok(SourceReport { problems, ..report })
+        report.mount = mount.unwrap_or_else(|error| MountState::Failed(subprocess::error_message(&error)));
+        state.write_probes.complete(here, &mut report);
+        Ok(report)
     }
 }
 
 impl SharedStorage for SharedDriver {
     fn check(&self, check: &Check) -> model::Result<Export> {
         worker::call(&worker::Operation::Check(check.clone())).map_err(subprocess::to_api_error)
+    }
+
+    fn survey(&self, name: &Name) -> model::Result<Survey> {
+        let unknown = || Error::not_found(format!("it has no pool {name}"));
+        let all = lock(&self.desired).clone().ok_or_else(unknown)?;
+        let assigned = all.sources.get(name).ok_or_else(unknown)?;
+        let Source::Pool(pool) = &assigned.source else { return Err(unknown()) };
+        Ok(survey::take(Context { layout: &self.layout, server: &all.server, name, assigned }, pool))
     }
 
     fn assign(&self, server: &Name, sources: &BTreeMap<Name, AssignedSource>) {

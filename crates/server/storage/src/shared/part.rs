@@ -1,17 +1,19 @@
 //! Manages a part of a storage pool: one directory that holds some of the pool's data. It is formatted once, after a marker file
-//! has been written at the manager's request. If its disk is missing later, the part stays down.
+//! has been written at the manager's request. If its disk is missing later, the part stays down. It also does while
+//! its disk refuses writes.
 
 use super::{
-    context::Context,
+    context::{Context, write_if_changed},
     daemon::{self, Daemon},
     subprocess::error_message,
 };
 use model::{
     Name,
     resource::{Pool, pool::Part},
-    volume::shared_storage::PartReport,
+    volume::shared_storage::{Membership, PartReport},
 };
 use std::{
+    collections::BTreeMap,
     fs::{self, File},
     io,
     path::Path,
@@ -21,6 +23,11 @@ use std::{
 pub const CLAIM_FILE: &str = ".roost-claim";
 /// The marker file of a pool directory that has been formatted. `CLAIM_FILE` is renamed to it after formatting.
 const FORMATTED_FILE: &str = ".roost-part";
+/// The file in a pool's directory that holds its [`Membership`].
+const MEMBERSHIP_FILE: &str = ".roost-pool";
+
+/// The fault of each directory whose disk refuses writes, by its path.
+pub type FailedDisks = BTreeMap<String, String>;
 
 fn label(pool: &Name, port: u16) -> String {
     format!("{pool} {port}\n")
@@ -34,6 +41,28 @@ pub fn claim(path: &Path, pool: &Name, port: u16) -> io::Result<()> {
 
 fn has_marker(here: Context<'_>, part: &Part, file: &str) -> bool {
     fs::read_to_string(Path::new(&part.path).join(file)).is_ok_and(|text| text == label(here.name, part.port))
+}
+
+/// Whether a part's directory is there, and has been formatted for it.
+pub fn is_formatted(here: Context<'_>, part: &Part) -> bool {
+    has_marker(here, part, FORMATTED_FILE)
+}
+
+/// Whether a directory has ever been formatted as a part of a pool.
+pub fn has_been_used(path: &Path) -> bool {
+    path.join(FORMATTED_FILE).exists()
+}
+
+/// Returns the pool that a directory is, or was, a part of.
+pub fn membership(path: &Path) -> Option<Membership> {
+    model::json::from_str(&fs::read_to_string(path.join(MEMBERSHIP_FILE)).ok()?).ok()
+}
+
+fn record_membership(here: Context<'_>, pool: &Pool, part: &Part) -> io::Result<()> {
+    let master = pool.master_part().filter(|master| master.server == part.server).map(|master| master.port);
+    let text = serde_json::to_string(&Membership { server: part.server.clone(), created: here.assigned.created, master })?;
+    let file = Path::new(&part.path).join(MEMBERSHIP_FILE);
+    if write_if_changed(&file, &text)? { File::open(file)?.sync_all() } else { Ok(()) }
 }
 
 /// Checks the directory of a pool's part, and calls `format` if it has not been formatted yet. Fails if the directory's marker
@@ -61,19 +90,38 @@ pub fn daemon(here: Context<'_>, role: &str, part: &Part) -> Daemon {
 
 /// Calls `serve` with the index of each of the pool's parts (storage directories) on this server, and returns their reports.
 /// First stops the daemons of parts that have left the pool or lost their disk.
+///
+/// The daemons of a part on a failed disk are killed, and `serve` is not called. They would go on accepting changes that they
+/// cannot store, and a MooseFS master that is asked to stop would write its metadata to the server's other disks.
 pub fn serve_all(
     here: Context<'_>,
     pool: &Pool,
+    failed: &FailedDisks,
     mut serve: impl FnMut(usize) -> io::Result<PartReport>,
 ) -> io::Result<Vec<PartReport>> {
+    let home = here.layout.source_dir(here.name);
     let own = || pool.parts.iter().enumerate().filter(|(_, part)| part.server == *here.server);
+    let is_present = |part: &Part| is_formatted(here, part) || has_marker(here, part, CLAIM_FILE);
     let is_wanted = |port: &str| {
-        own().any(|(_, part)| {
-            port == part.port.to_string() && (has_marker(here, part, FORMATTED_FILE) || has_marker(here, part, CLAIM_FILE))
-        })
+        own().any(|(_, part)| port == part.port.to_string() && (failed.contains_key(&part.path) || is_present(part)))
     };
-    daemon::retain(&here.layout.source_dir(here.name), |name| name.split_once('-').is_none_or(|(_, port)| is_wanted(port)))?;
-    Ok(own().map(|(index, part)| report(part.port, serve(index))).collect())
+    daemon::retain(&home, |name| name.split_once('-').is_none_or(|(_, port)| is_wanted(port)))?;
+    let mut reports = Vec::new();
+    for (index, part) in own() {
+        let served = match failed.get(&part.path) {
+            Some(fault) => daemon::kill_all(&home, &format!("-{}", part.port))
+                .and_then(|()| Err(io::Error::other(format!("it is stopped, because its disk has failed: {fault}")))),
+            None => serve(index),
+        };
+        if served.is_ok() {
+            // A full disk must not stop the part. The next pass tries again.
+            let _ = record_membership(here, pool, part);
+        }
+        let mut own = report(part.port, served);
+        own.disk_unusable |= failed.contains_key(&part.path) || !is_present(part) && !has_been_used(Path::new(&part.path));
+        reports.push(own);
+    }
+    Ok(reports)
 }
 
 pub fn report(port: u16, served: io::Result<PartReport>) -> PartReport {

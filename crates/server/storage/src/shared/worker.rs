@@ -4,12 +4,12 @@ use super::{
     check::check,
     context::{create_private_dir, remove},
     dht_layout::LayoutChange,
-    mount_table,
+    heal_index, mount_table,
     subprocess::{self, DEFAULT_TIMEOUT},
 };
 use model::{
     Bytes, Error,
-    volume::{Storage, external::ExternalDirectory, shared_health::Space, shared_storage::Check},
+    volume::{Driver, Storage, external::ExternalDirectory, shared_health::Space, shared_storage::Check},
 };
 use nix::{
     errno::Errno,
@@ -33,6 +33,19 @@ use std::{
 pub const VOLUMES: &str = ".volumes";
 /// The directory inside a pool in which its clients test writing, and the name of a test's file in the directory of a part.
 const WRITE_TEST: &str = ".roost-write-test";
+/// The space that a MooseFS chunk server leaves unused, in bytes.
+const MOOSEFS_RESERVE: u64 = 256 << 20;
+
+/// Why a test write has failed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum WriteFault {
+    /// There is no space, or only the space that the pool's daemon keeps free.
+    Full,
+    /// The write has ended with this error.
+    Refused(String),
+    /// The write has not ended in time.
+    Hangs,
+}
 
 #[derive(Serialize, Deserialize)]
 pub enum Operation {
@@ -54,9 +67,17 @@ pub enum Operation {
     },
     /// Returns the file system's size and usage, or nothing if the mount is stale.
     Probe(PathBuf),
-    /// Writes and flushes a file in a local directory, and returns the disk's fault, if it has one.
-    TestDisk(PathBuf),
-    /// Does the same through the mount of a pool. Each client has its own `file`.
+    /// Writes and flushes a file in a local directory that `driver` uses, and returns the [`WriteFault`], if there is one.
+    TestDisk {
+        directory: PathBuf,
+        driver: Driver,
+    },
+    /// Returns the positions in `names` of the bricks that lack changes which the GlusterFS brick in `directory` has.
+    FindOutdated {
+        directory: PathBuf,
+        names: Vec<String>,
+    },
+    /// Writes and flushes a file through the mount of a pool, and returns the [`WriteFault`], if there is one. Each client has its own `file`.
     TestPool {
         root: PathBuf,
         file: String,
@@ -125,7 +146,8 @@ fn execute(operation: Operation) -> io::Result<Value> {
     match operation {
         Operation::Check(asked) => return Ok(to_value(check(&asked)?)?),
         Operation::Probe(path) => return Ok(to_value(probe(&path)?)?),
-        Operation::TestDisk(directory) => return Ok(to_value(base::disk::test_write(&directory, WRITE_TEST))?),
+        Operation::TestDisk { directory, driver } => return Ok(to_value(test_disk(&directory, driver))?),
+        Operation::FindOutdated { directory, names } => return Ok(to_value(heal_index::outdated(&directory, &names)?)?),
         Operation::TestPool { root, file, has_trash } => return Ok(to_value(test_pool(&root, &file, has_trash)?)?),
         Operation::Rename { root, from, to } => return Ok(rename(&root, &from, &to)?.into()),
         Operation::Mount { from, options, at } => {
@@ -160,14 +182,35 @@ fn probe(path: &Path) -> io::Result<Option<Space>> {
     Ok(Some(Space { size: Bytes(room.blocks() * room.fragment_size()), used_percent: 100 - free.min(100) as u8 }))
 }
 
-fn test_pool(root: &Path, file: &str, has_trash: bool) -> io::Result<Option<String>> {
+fn test_write(directory: &Path, file: &str) -> Option<WriteFault> {
+    let error = base::disk::try_write(directory, file).err()?;
+    if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) {
+        return Some(WriteFault::Full);
+    }
+    base::disk::describe_fault(&error).map(WriteFault::Refused)
+}
+
+fn test_disk(directory: &Path, driver: Driver) -> Option<WriteFault> {
+    test_write(directory, WRITE_TEST).or_else(|| {
+        let room = statvfs(directory).ok()?;
+        let is_full = match driver {
+            // A brick refuses writes in the last percent of its disk.
+            Driver::Gluster => room.blocks_free() * 100 <= room.blocks(),
+            Driver::Moosefs => room.blocks_available() * room.fragment_size() <= MOOSEFS_RESERVE,
+            _ => false,
+        };
+        is_full.then_some(WriteFault::Full)
+    })
+}
+
+fn test_pool(root: &Path, file: &str, has_trash: bool) -> io::Result<Option<WriteFault>> {
     enter_source(root)?;
     // If the directory cannot be created, a test in the pool's root finds the reason.
     if create_private_dir(Path::new(WRITE_TEST)).and_then(|()| enter(WRITE_TEST)).is_ok() && has_trash {
         // MooseFS would keep each deleted file for a day. A pool that refuses this fails the test too.
         let _ = subprocess::run(Command::new("mfssettrashtime").args(["0", "."]));
     }
-    Ok(base::disk::test_write(Path::new("."), file))
+    Ok(test_write(Path::new("."), file))
 }
 
 fn unmount(at: &Path, force: bool) -> io::Result<()> {

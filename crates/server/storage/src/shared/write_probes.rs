@@ -3,90 +3,184 @@
 
 use super::{
     context::Context,
+    part::FailedDisks,
     subprocess::DEFAULT_TIMEOUT,
-    worker::{self, Operation},
+    worker::{self, Operation, WriteFault},
 };
 use base::disk::HANGS;
 use model::{
+    Timestamp,
     problem::{Problem, ProblemCode},
     resource::pool::PoolType,
     volume::shared_storage::{MountState, Source, SourceReport},
 };
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     io,
     sync::Arc,
     thread::{self, JoinHandle},
     time::{Duration, Instant},
 };
 
-/// The time between two tests of one place, and before the first. A place with a fault is tested as often as possible.
+/// The time between two tests of a share's directory or a pool's mount. A place with a fault is tested as often as possible.
 const PERIOD: Duration = Duration::from_secs(20);
+/// The time between two tests of a pool's part. It is shorter, because a failed disk stops the part's daemons.
+const PART_PERIOD: Duration = Duration::from_secs(4);
+/// How long a mount's failed tests are inconclusive after a change. A GlusterFS client needs three seconds to reconnect.
+const RECONNECT_TIME: Duration = Duration::from_secs(10);
 
-/// The tests of one share or pool, by the place that they write to.
+/// The tests of one share or pool.
 #[derive(Default)]
-pub struct WriteProbes(BTreeMap<String, WriteProbe>);
+pub struct WriteProbes {
+    /// The tests of this server's directories, by path.
+    disks: BTreeMap<String, WriteProbe>,
+    mount: WriteProbe,
+    /// The conditions under which the mount is being tested, and when they began. An earlier test says nothing about them.
+    conditions: Option<(Conditions, Instant)>,
+}
 
+#[derive(PartialEq, Eq)]
+struct Conditions {
+    changed: Timestamp,
+    /// The ports of the parts that this server cannot use.
+    absent: BTreeSet<u16>,
+}
+
+#[derive(Default)]
 struct WriteProbe {
-    began: Instant,
-    running: Option<JoinHandle<Option<String>>>,
+    /// When the latest test began.
+    began: Option<Instant>,
+    /// When the latest successful test began.
+    passed: Option<Instant>,
+    running: Option<JoinHandle<Option<WriteFault>>>,
     /// A token that is held until the worker process exits, which a stuck one does long after its timeout.
     worker: Arc<()>,
-    fault: Option<String>,
+    fault: Option<WriteFault>,
 }
 
 impl WriteProbes {
-    /// Starts the tests that are due, and returns the problems that the earlier ones have found.
-    pub fn advance(&mut self, here: Context<'_>, report: &SourceReport) -> Vec<Problem> {
-        let (places, mut problems) = (places(here, report), Vec::new());
-        self.0.retain(|place, test| places.contains_key(place) || test.is_busy());
-        for (place, operation) in places {
-            let test = self.0.entry(place.clone()).or_insert_with(WriteProbe::new);
-            test.advance(operation);
-            let problem = Problem::new(ProblemCode::StorageUnwritable).with_fact("server", here.server).with_fact("place", place);
-            problems.extend(test.fault.as_ref().map(|fault| problem.with_fact("fault", fault)));
+    /// Starts the tests of this server's directories that are due, and returns the disks that have refused their last test. A disk
+    /// that hangs is not among them, because a high load can make all disks of a pool that slow at once.
+    pub fn test_disks(&mut self, here: Context<'_>) -> FailedDisks {
+        let (source, paths) = (&here.assigned.source, own_paths(here));
+        let period = if matches!(source, Source::Pool(_)) { PART_PERIOD } else { PERIOD };
+        self.disks.retain(|path, test| paths.contains(&path.as_str()) || test.is_busy());
+        let mut failed = FailedDisks::new();
+        for path in paths {
+            let test = self.disks.entry(path.to_owned()).or_default();
+            test.collect();
+            if test.is_due(period) {
+                test.start(Operation::TestDisk { directory: path.into(), driver: source.driver() });
+            }
+            if let Some(WriteFault::Refused(fault)) = &test.fault {
+                failed.insert(path.to_owned(), fault.clone());
+            }
         }
-        problems
+        failed
+    }
+
+    /// Starts the test of a pool's mount if it is due, and adds the outcome of all earlier tests to the report. A share is not
+    /// tested through its mounts, because its directory is the users' own, and NFS has no files without a name.
+    pub fn complete(&mut self, here: Context<'_>, report: &mut SourceReport) {
+        for path in own_paths(here) {
+            report.problems.extend(self.disks.get(path).and_then(|test| test.problem(here, path)));
+        }
+        self.mount.collect();
+        let (Source::Pool(pool), MountState::Ready(_)) = (&here.assigned.source, &report.mount) else {
+            self.conditions = None;
+            return;
+        };
+        let since = self.unchanged_since(report);
+        if self.mount.is_due(PERIOD) || self.mount.began < Some(since) {
+            let (root, file) = (here.layout.mount_point(here.name), here.server.to_string());
+            self.mount.start(Operation::TestPool { root, file, has_trash: pool.kind != PoolType::Gluster });
+        }
+        report.unconfirmed |= !self.mount.is_conclusive(since);
+        report.problems.extend(self.mount.problem(here, "the mount"));
+    }
+
+    /// Returns when the pool's version, or the parts that this server can use, last changed.
+    fn unchanged_since(&mut self, report: &SourceReport) -> Instant {
+        let down = report.parts.iter().filter(|part| part.fault.is_some()).map(|part| part.port);
+        let now = Conditions { changed: report.changed, absent: report.unreachable.iter().copied().chain(down).collect() };
+        self.conditions.take_if(|(known, _)| *known != now);
+        self.conditions.get_or_insert_with(|| (now, base::env::instant())).1
     }
 }
 
-/// Returns the test of each place that has no other fault. A share is not tested through its mounts, because its directory is the
-/// users' own, and NFS has no files without a name.
-fn places(here: Context<'_>, report: &SourceReport) -> BTreeMap<String, Operation> {
-    let mut all = BTreeMap::new();
-    for directory in here.assigned.source.directories().into_iter().filter(|directory| directory.server == here.server) {
-        if report.parts.iter().any(|part| part.port == directory.port && part.fault.is_none()) {
-            all.insert(directory.path.to_owned(), Operation::TestDisk(directory.path.into()));
-        }
-    }
-    if let (Source::Pool(pool), MountState::Ready(_)) = (&here.assigned.source, &report.mount) {
-        let (root, file) = (here.layout.mount_point(here.name), here.server.to_string());
-        all.insert("the mount".to_owned(), Operation::TestPool { root, file, has_trash: pool.kind != PoolType::Gluster });
-    }
-    all
+fn own_paths(here: Context<'_>) -> Vec<&str> {
+    let all = here.assigned.source.directories().into_iter();
+    all.filter(|directory| directory.server == here.server).map(|directory| directory.path).collect()
 }
 
 impl WriteProbe {
-    fn new() -> Self {
-        Self { began: base::env::instant(), running: None, worker: Arc::default(), fault: None }
-    }
-
     fn is_busy(&self) -> bool {
         Arc::strong_count(&self.worker) > 1
     }
 
-    fn advance(&mut self, operation: Operation) {
+    fn is_due(&self, period: Duration) -> bool {
+        self.fault.is_some() || self.began.is_none_or(|began| began.elapsed() >= period)
+    }
+
+    /// Whether the outcome of the tests holds for the conditions that began at `since`.
+    fn is_conclusive(&self, since: Instant) -> bool {
+        self.passed >= Some(since) || self.fault.is_some() && since.elapsed() > RECONNECT_TIME
+    }
+
+    /// Takes the outcome of a test that has ended.
+    fn collect(&mut self) {
         if let Some(ended) = self.running.take_if(|running| running.is_finished()) {
             self.fault = ended.join().ok().flatten();
+            self.passed = if self.fault.is_none() { self.began } else { self.passed };
         }
-        if self.running.is_some() || self.is_busy() || (self.fault.is_none() && self.began.elapsed() < PERIOD) {
+    }
+
+    /// Starts a test, unless the last one still runs. If its worker cannot be run, that is a fault only for a mount, because
+    /// a disk's fault stops daemons.
+    fn start(&mut self, operation: Operation) {
+        if self.running.is_some() || self.is_busy() {
             return;
         }
         let token = Arc::clone(&self.worker);
-        let test = move || match worker::call_with_timeout::<Option<String>>(&operation, DEFAULT_TIMEOUT, token) {
+        let test = move || match worker::call_with_timeout::<Option<WriteFault>>(&operation, DEFAULT_TIMEOUT, token) {
             Ok(fault) => fault,
-            Err(error) => (error.kind() == io::ErrorKind::TimedOut).then(|| HANGS.to_owned()),
+            Err(error) if error.kind() == io::ErrorKind::TimedOut => Some(WriteFault::Hangs),
+            Err(error) => matches!(operation, Operation::TestPool { .. }).then(|| WriteFault::Refused(error.to_string())),
         };
-        (self.began, self.running) = (base::env::instant(), thread::Builder::new().spawn(test).ok());
+        (self.began, self.running) = (Some(base::env::instant()), thread::Builder::new().spawn(test).ok());
+    }
+
+    fn problem(&self, here: Context<'_>, place: &str) -> Option<Problem> {
+        let problem = match self.fault.as_ref()? {
+            WriteFault::Full => Problem::new(ProblemCode::StorageNoSpace),
+            WriteFault::Refused(fault) => Problem::new(ProblemCode::StorageUnwritable).with_fact("fault", fault),
+            WriteFault::Hangs => Problem::new(ProblemCode::StorageUnwritable).with_fact("fault", HANGS),
+        };
+        Some(problem.with_fact("server", here.server).with_fact("place", place))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_test_write_is_void_after_a_change_of_the_pool_or_of_the_reachable_parts() {
+        let (mut probes, mut report) = (WriteProbes::default(), SourceReport::default());
+        let changes: [fn(&mut SourceReport); 2] = [|own| own.changed = Timestamp(1), |own| own.unreachable = [7500].into()];
+        for change in changes {
+            let since = probes.unchanged_since(&report);
+            assert!(!probes.mount.is_conclusive(since));
+            // Backdate the conditions and the test, so that the next change is later on any clock.
+            let earlier = since - Duration::from_millis(1);
+            probes.conditions.as_mut().unwrap().1 = earlier;
+            probes.mount.passed = Some(earlier);
+            assert_eq!(probes.unchanged_since(&report), earlier);
+            assert!(probes.mount.is_conclusive(earlier));
+            change(&mut report);
+            let since = probes.unchanged_since(&report);
+            assert!(!probes.mount.is_conclusive(since));
+            probes.mount.passed = None;
+        }
     }
 }

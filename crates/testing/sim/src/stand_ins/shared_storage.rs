@@ -4,7 +4,7 @@
 use api::{
     Name,
     resource::share::Export,
-    volume::shared_storage::{AssignedSource, Check, SourceReport},
+    volume::shared_storage::{AssignedSource, Check, SourceReport, Survey},
 };
 use base::sync::IgnorePoison as _;
 use std::{
@@ -20,6 +20,11 @@ pub struct UnmountedStorage(Mutex<BTreeMap<Name, SourceReport>>);
 impl driver::shared_storage::SharedStorage for UnmountedStorage {
     fn check(&self, _: &Check) -> api::Result<Export> {
         Ok(Export::default())
+    }
+
+    fn survey(&self, pool: &Name) -> api::Result<Survey> {
+        let changed = self.0.lock().ignore_poison().get(pool).map(|report| report.changed).unwrap_or_default();
+        Ok(Survey { changed, ..Survey::default() })
     }
 
     fn assign(&self, _: &Name, sources: &BTreeMap<Name, AssignedSource>) {

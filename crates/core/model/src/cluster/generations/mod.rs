@@ -11,7 +11,7 @@ pub use conflict::{ConflictCause, ConflictResolution, ConflictSubject, DataConfl
 pub use disk::{DiskRecord, DiskRelation, DiskStamp};
 pub use history::{Relation, StoreHead, StoreHistory, StorePosition, Term, append_term};
 
-use crate::InstanceId;
+use crate::{InstanceId, Name, volume::shared_storage::PresentSource};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,6 +36,9 @@ pub struct ServerData {
     pub volumes: BTreeSet<String>,
     /// The epoch of each registered volume whose live data the server holds.
     pub epochs: BTreeMap<String, u64>,
+    /// The shares and pools of the server's last assignment.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub sources: BTreeMap<Name, PresentSource>,
 }
 
 /// An instance that a server has.

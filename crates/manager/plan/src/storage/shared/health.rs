@@ -13,10 +13,10 @@ use api::{
     view::Explanation,
     volume::{
         shared_health::{PartHealth, StorageHealth, StorageState},
-        shared_storage::{MountState, PartReport, Source},
+        shared_storage::{MountState, PartReport, Source, SourceReport},
     },
 };
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The usage, in percent, from which a share or pool is reported as full. GlusterFS reserves the last percent for itself.
 const FULL_PERCENT: u8 = 98;
@@ -43,11 +43,14 @@ pub fn health(state: &ClusterState, record: &Record) -> Option<StorageHealth> {
         volumes: volumes(state, name).map(|volume| volume.name.clone()).collect(),
         ..StorageHealth::default()
     };
+    let disconnected = disconnected_parts(state, name, &source);
     for (index, place) in source.directories().into_iter().enumerate() {
-        let PartReport { port, fault, pending, damaged, orphaned } = part_report(state, name, place.server, place.port);
+        let PartReport { port, fault, pending, damaged, orphaned, disk_unusable, .. } =
+            part_report(state, name, place.server, place.port);
         let fault = fault.or(orphaned.map(|_| "it cannot reach the master".to_owned()));
+        let fault = fault.or_else(|| disconnected.get(&port).cloned());
         (health.pending, health.damaged) = (health.pending.max(pending), health.damaged.max(damaged));
-        health.settled &= fault.is_none() || state.liveness(place.server) != Liveness::Alive;
+        health.settled &= fault.is_none() || disk_unusable || state.liveness(place.server) != Liveness::Alive;
         if let Some(fault) = &fault {
             let problem = Problem::new(ProblemCode::PartDown).with_fact("server", place.server).with_fact("path", place.path);
             add_problem(&mut health, record, problem.with_fact("fault", fault).with_cause(state.outage(place.server)));
@@ -64,6 +67,8 @@ pub fn health(state: &ClusterState, record: &Record) -> Option<StorageHealth> {
     // Of several parts that are down, none is the one cause.
     let outage = health.coded_problems.first().filter(|_| is_unusable && health.coded_problems.len() == 1).cloned();
     add_mounts(state, record, outage.as_ref(), &mut health);
+    let is_unconfirmed = matches!(source, Source::Pool(_)) && !is_confirmed(state, record);
+    health.settled &= !is_unconfirmed;
     for problem in data_problems(&source, &health) {
         add_problem(&mut health, record, problem);
     }
@@ -72,12 +77,33 @@ pub fn health(state: &ClusterState, record: &Record) -> Option<StorageHealth> {
         StorageState::Down
     } else if !health.problems.is_empty() {
         StorageState::Degraded
-    } else if health.pending > 0 {
+    } else if health.pending > 0 || is_unconfirmed {
         StorageState::Healing
     } else {
         StorageState::Healthy
     };
     Some(health)
+}
+
+/// Returns the fault of each part whose chunk server offers the MooseFS master no storage, by port.
+fn disconnected_parts(state: &ClusterState, name: &Name, source: &Source) -> BTreeMap<u16, String> {
+    let Source::Pool(pool) = source else { return BTreeMap::new() };
+    let Some((master, own)) = pool.master.zip(pool.master_part()) else { return BTreeMap::new() };
+    let fault = format!("its chunk server has no disk, or is not connected to TCP port {} of the master", master.chunks);
+    part_report(state, name, &own.server, own.port).disconnected.into_iter().map(|port| (port, fault.clone())).collect()
+}
+
+/// Whether every live server that reports on a pool has observed it since its last change. Earlier evidence is void.
+fn is_confirmed(state: &ClusterState, record: &Record) -> bool {
+    let alive = state.servers.keys().filter(|server| state.liveness(server) == Liveness::Alive);
+    alive.filter_map(|server| report(state, server, &record.name)).all(|said| said.changed == record.changed && !said.unconfirmed)
+}
+
+/// Returns a problem for each part that is served, but to which a server cannot connect.
+fn closed_ports(server: &Name, said: &SourceReport, parts: &[PartHealth]) -> Vec<Problem> {
+    let closed = parts.iter().filter(|part| part.fault.is_none() && said.unreachable.contains(&part.port));
+    let problem = Problem::new(ProblemCode::PartUnreachable).with_fact("server", server);
+    closed.map(|part| problem.clone().with_fact("peer", &part.server).with_fact("port", part.port)).collect()
 }
 
 fn add_problem(health: &mut StorageHealth, record: &Record, problem: Problem) {
@@ -114,8 +140,11 @@ fn add_mounts(state: &ClusterState, record: &Record, outage: Option<&Problem>, h
             }
             Some(MountState::Absent) | None => {}
         }
-        for problem in said.into_iter().flat_map(|said| &said.problems) {
-            add_problem(health, record, problem.clone());
+        let Some(said) = said else { continue };
+        let closed = closed_ports(server, said, &health.parts);
+        health.settled &= closed.is_empty();
+        for problem in closed.into_iter().chain(said.problems.iter().cloned()) {
+            add_problem(health, record, problem);
         }
     }
 }
@@ -158,7 +187,8 @@ fn suggest_fix(name: &Name, source: &Source, parts: &[PartHealth]) -> Option<Str
 pub fn explain(cluster: &ClusterState, target: &Target, answer: Result<Explanation>) -> Result<Explanation> {
     let about = |name: &Name| {
         let record = find(cluster, name)?;
-        let StorageHealth { state, problems, fix, .. } = health(cluster, record)?;
+        let StorageHealth { state, mut problems, fix, pending, .. } = health(cluster, record)?;
+        problems.extend((pending > 0).then(|| format!("files or chunks that lack a copy: {pending}")));
         Some(Explanation::new(format!("{} {name} is {}", record.spec.kind().as_str(), state.as_str()), problems, fix))
     };
     let name = &target.name;
@@ -173,4 +203,44 @@ pub fn explain(cluster: &ClusterState, target: &Target, answer: Result<Explanati
         why.fix = why.fix.or(fix);
     }
     Ok(why)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::shared::testing::{PORTS, cluster};
+    use serde_json::{Value, json};
+
+    /// Returns the health of a pool whose servers report nothing wrong, apart from `first` on s1.
+    fn health_with(kind: &str, first: Value) -> StorageHealth {
+        let (state, record) = cluster(kind, [first, json!({}), json!({})]);
+        health(&state, &record).unwrap()
+    }
+
+    #[test]
+    fn a_pool_is_healthy_only_on_evidence_from_after_its_last_change() {
+        let outcome = |first| {
+            let health = health_with("gluster", first);
+            (health.state, health.settled)
+        };
+        assert_eq!(outcome(json!({})), (StorageState::Healthy, true));
+        assert_eq!(outcome(json!({"changed": 1})), (StorageState::Healing, false));
+        assert_eq!(outcome(json!({"unconfirmed": true})), (StorageState::Healing, false));
+        assert_eq!(outcome(json!({"unreachable": [PORTS[1]]})), (StorageState::Degraded, false));
+    }
+
+    #[test]
+    fn a_closed_port_is_named() {
+        let closed = health_with("gluster", json!({"unreachable": [PORTS[1]]}));
+        assert_eq!(closed.problems, ["s1 cannot connect to s2: let TCP port 7501 through"]);
+        let alone = health_with("moosefs", json!({"parts": [{"port": PORTS[0], "disconnected": [PORTS[2]]}]}));
+        assert_eq!(Vec::from_iter(alone.parts.iter().map(|part| part.fault.is_some())), [false, false, true]);
+        assert!(alone.problems[0].contains("TCP port 7504"), "{alone:?}");
+    }
+
+    #[test]
+    fn commands_do_not_wait_for_a_failed_disk() {
+        let part = |disk_unusable: bool| json!({"parts": [{"port": PORTS[0], "fault": "down", "disk_unusable": disk_unusable}]});
+        assert_eq!([true, false].map(|failed| health_with("gluster", part(failed)).settled), [true, false]);
+    }
 }

@@ -2,11 +2,17 @@
 //! health.
 
 mod health;
+mod lost_changes;
 mod pool;
+mod removal;
 mod share;
+#[cfg(test)]
+pub(crate) mod testing;
 
 pub use health::{explain, health};
+pub use lost_changes::newer_sources;
 pub use pool::promote;
+pub use removal::{Removal, Surveys};
 
 use api::{
     ClusterState, Error, Name, Result,
@@ -93,8 +99,8 @@ pub(crate) fn mounting_servers(state: &ClusterState, storage: &Storage) -> Vec<N
     servers
 }
 
-/// Validates a new or changed share or pool, and fills in the values that the manager chooses. Rejects changes that would
-/// endanger data.
+/// Validates a new or changed share or pool, and fills in the values that the manager chooses. A change that replaces a part must
+/// also pass [`Removal::check`].
 pub fn admit(state: &ClusterState, record: Record) -> Result<Record> {
     let (name, before) = (&record.name, find(state, &record.name));
     let spec: Spec = match (record.spec.clone(), before.map(|before| &before.spec)) {

@@ -11,7 +11,7 @@ use api::{
     cluster::server::Liveness,
     resource::{
         Pool,
-        pool::{Master, PORTS, Part, PoolType, Promotion, REPLICA_SET_SIZE},
+        pool::{Master, PORTS, Part, PoolType, Promotion},
     },
     spec::{Protocol, PublishedPort},
 };
@@ -59,44 +59,19 @@ pub fn change(state: &ClusterState, name: &Name, mut spec: Pool, before: &Pool) 
         let replacement = index < before.parts.len();
         if replacement && fresh.len() > 1 {
             return Err(Error::usage(format!("pool {name} can replace only one part at a time")));
-        } else if replacement {
-            check_replaceable(state, name, before, index)?;
+        } else if let Some(old) = before.parts.get(index).filter(|old| before.master_part() == Some(*old)) {
+            return Err(Error::conflict(format!("{old} has the master of pool {name}"))
+                .hint(format!("if it is gone, or its disk has failed: roost pool promote {name}")));
         }
         (spec.parts[index].port, spec.parts[index].replacement) = (next()?, replacement);
     }
     Ok(Pool { master: before.master, ..spec })
 }
 
-/// Rejects the replacement of a pool's storage directory if that directory may have the only good copy of some data.
-fn check_replaceable(state: &ClusterState, name: &Name, pool: &Pool, index: usize) -> Result<()> {
-    let (old, seen) = (&pool.parts[index], |part: &Part| part_report(state, name, &part.server, part.port));
-    if pool.master_part() == Some(old) {
-        return Err(Error::conflict(format!("{old} has the master of pool {name}"))
-            .hint(format!("if it is gone: roost pool promote {name}")));
-    }
-    let peers = if pool.kind == PoolType::Gluster {
-        &pool.parts[index - index % REPLICA_SET_SIZE..][..REPLICA_SET_SIZE]
-    } else {
-        &pool.parts[..]
-    };
-    let is_up = seen(old).fault.is_none();
-    let refused = |why: String| {
-        Err(Error::conflict(format!("{old} cannot be replaced while {why}")).hint(format!("see: roost pool show {name}")))
-    };
-    // MooseFS restores copies from the remaining chunk servers. GlusterFS needs both other bricks to be up, so that they mark the
-    // new brick as empty.
-    let needs_all = is_up || pool.kind == PoolType::Gluster;
-    match peers.iter().find(|peer| needs_all && *peer != old && seen(peer).fault.is_some()) {
-        Some(peer) => refused(format!("{peer} is down")),
-        None if is_up && peers.iter().any(|peer| seen(peer).pending > 0) => refused("the pool is healing".to_owned()),
-        None => Ok(()),
-    }
-}
-
 /// Returns the MooseFS pool with its master moved to the metalogger that has the newest metadata.
 ///
-/// The storage directories on the old master's server are removed from the pool, because they may have chunks whose ids the new
-/// master will reuse.
+/// If the old master's agent has stopped it, and a metalogger has all its changes, its server keeps its parts. Otherwise they are
+/// removed from the pool, because they may have chunks whose ids the new master will reuse.
 pub fn promote(state: &ClusterState, name: &Name, pool: &Pool, request: &Promotion) -> Result<Pool> {
     let Some((master, old)) = pool.master.zip(pool.master_part()) else {
         return Err(Error::usage(format!("pool {name} has no master: only moosefs pools have one")));
@@ -105,23 +80,28 @@ pub fn promote(state: &ClusterState, name: &Name, pool: &Pool, request: &Promoti
     if seen(old).fault.is_none() {
         return Err(Error::conflict(format!("the master of pool {name} is running on {server}")));
     }
-    if request.stopped.as_ref() != Some(server) {
-        return Err(Error::conflict(format!(
-            "the master on {server} may only be cut off, and what it still writes would be lost"
-        ))
-        .hint(format!("turn the server off, then: roost pool promote {name} --i-have-stopped {server}")));
+    let stopped_at = seen(old).orphaned.filter(|version| *version > 0);
+    let loses_nothing = stopped_at.is_some() && pool.parts.iter().any(|part| part != old && seen(part).orphaned >= stopped_at);
+    if !loses_nothing && request.stopped.as_ref() != Some(server) {
+        let forced = format!("roost pool promote {name} --i-have-stopped {server}");
+        return Err(match stopped_at {
+            Some(_) => Error::conflict(format!("no metalogger has all changes of the master on {server}"))
+                .hint(format!("if the master has just stopped, try again in ten seconds; to lose those changes: {forced}")),
+            None => Error::conflict(format!("the master on {server} may only be cut off, and what it still writes would be lost"))
+                .hint(format!("turn the server off, then: {forced}")),
+        });
     }
-    let parts: Vec<_> = pool.parts.iter().filter(|part| part.server != *server).cloned().collect();
+    let parts: Vec<_> = pool.parts.iter().filter(|part| loses_nothing || part.server != *server).cloned().collect();
     for part in &parts {
         if state.liveness(&part.server) != Liveness::Alive {
             return Err(Error::conflict(format!("{part} does not answer, and may still follow the old master"))
-                .hint("start its server, or replace that part first"));
+                .hint("start its server, or delete that server and replace the part"));
         } else if seen(part).orphaned.is_none() && seen(part).fault.is_none() {
             return Err(Error::conflict(format!("{part} still reaches the master on {server}"))
                 .hint("if the master has just stopped, try again in ten seconds"));
         }
     }
-    let newest = parts.iter().rev().filter(|part| seen(part).orphaned > Some(0)).max_by_key(|part| seen(part).orphaned);
+    let newest = parts.iter().rev().filter(|part| *part != old && seen(part).orphaned > Some(0)).max_by_key(|part| seen(part).orphaned);
     let part = newest.ok_or_else(|| Error::conflict(format!("no metalogger of pool {name} has a copy of the metadata")))?.port;
     Ok(Pool { parts, master: Some(Master { part, ..master }), ..*pool })
 }
@@ -165,14 +145,15 @@ mod tests {
     }
 
     #[test]
-    fn a_brick_that_may_have_the_only_copy_is_not_replaced() {
-        let spared = |reports| {
-            let (state, pool) = cluster_with_pool(PoolType::Gluster, reports);
-            [0, 1, 2].map(|index| check_replaceable(&state, &name("p"), &pool, index).is_ok())
+    fn a_stopped_master_keeps_its_part_if_a_metalogger_has_all_its_changes() {
+        let promoted = |own: u64, stopped: Option<&str>| {
+            let reports = [json!({"fault": "stopped", "orphaned": own}), json!({"orphaned": 9}), json!({"orphaned": 7})];
+            let (state, pool) = cluster_with_pool(PoolType::Moosefs, reports);
+            let next = promote(&state, &name("p"), &pool, &Promotion { stopped: stopped.map(name) }).ok()?;
+            Some((next.master_part()?.server.clone(), next.parts.len()))
         };
-        assert_eq!(spared([json!({}), json!({}), json!({})]), [true; 3]);
-        assert_eq!(spared([json!({"pending": 3}), json!({}), json!({})]), [false; 3]);
-        assert_eq!(spared([json!({"pending": 3}), Value::Null, json!({})]), [false, true, false]);
-        assert_eq!(spared([json!({}), Value::Null, Value::Null]), [false; 3]);
+        assert_eq!([promoted(8, None), promoted(9, None)], [Some((name("s1"), 3)), Some((name("s1"), 3))]);
+        assert_eq!([promoted(10, None), promoted(0, None)], [None, None]);
+        assert_eq!(promoted(10, Some("s0")), Some((name("s1"), 2)));
     }
 }

@@ -66,8 +66,10 @@ fn pause_fleets(txn: &mut Transaction) -> Result<()> {
     Ok(())
 }
 
-/// Stages a server's strays and conflicts at its first hello after a recovery. Its instances from the id `first` on are lost.
+/// Stages a server's strays, conflicts and newer pools at its first hello after a recovery. Its instances from the id `first` on
+/// are lost.
 pub fn stage_lost_changes(txn: &mut Transaction, server: &Name, data: &ServerData, first: u64) -> Result<()> {
+    crate::storage::volumes::shared_storage::stage_newer_sources(txn, server, &data.sources)?;
     let state = txn.state();
     let lost = conflicts::lost_instances(&state, server, data, first);
     let is_stray = |id: &InstanceId| lost.contains(id) || state.lost_ids.keeps(server, *id);

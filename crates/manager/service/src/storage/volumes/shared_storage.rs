@@ -12,13 +12,21 @@ use api::{
     view::ChangeSummary,
     volume::{
         Driver, Storage, Volume,
-        shared_storage::{CHECK_PATH, Check, Source},
+        shared_storage::{CHECK_PATH, Check, Membership, PresentSource, SURVEY_PATH, Source, Survey},
     },
 };
 use cluster::{Cluster, Transaction};
-use futures_util::future::try_join_all;
-use std::sync::Arc;
+use futures_util::future::{join_all, try_join_all};
+use plan::storage::shared::{Removal, Surveys};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::sync::Mutex;
+
+/// How long a server may take for a survey. It is longer than the agent's timeout for a test write.
+const SURVEY_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long surveys are repeated while a pool takes in a change. A MooseFS master needs 10 s to give up a silent chunk server.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(15);
+/// The pause between those surveys.
+const SURVEY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The shares and pools of the cluster. Cheap to clone.
 #[derive(Clone)]
@@ -46,6 +54,9 @@ impl SharedStorage {
         let state = self.cluster.state_with_liveness().await;
         let mut record = plan::storage::shared::admit(&state, next(&state)?)?;
         let found = self.check_servers(&state, &record, false).await?;
+        if let Some(removal) = Removal::of(&state, &record) {
+            Box::pin(self.check_removal(&state, &removal)).await?;
+        }
         if !dry_run {
             self.check_servers(&state, &record, true).await?;
         }
@@ -60,6 +71,9 @@ impl SharedStorage {
                     .hint("check its current state, and repeat the command"));
             }
             plan::storage::shared::admit(&now, next(&now)?)?;
+            if let Some(removal) = Removal::of(&now, &record) {
+                txn.note(format!("remove {} from pool {name}, and leave its files there", removal.part()));
+            }
             stage_record(txn, &record)
         });
         changed.await
@@ -83,10 +97,37 @@ impl SharedStorage {
         changed.await
     }
 
+    /// Refuses to remove a part unless the servers show now that the other parts have its data.
+    async fn check_removal(&self, state: &ClusterState, removal: &Removal<'_>) -> Result<()> {
+        let begun = base::env::timer();
+        loop {
+            let mut asked = Vec::new();
+            for server in removal.servers() {
+                asked.push(self.survey(state, server, removal.name));
+            }
+            let surveys: Surveys = join_all(asked).await.into_iter().flatten().collect();
+            let outcome = removal.check(&surveys);
+            if outcome.is_ok() || !removal.is_settling(&surveys) || begun.elapsed() > SETTLE_TIMEOUT {
+                return outcome;
+            }
+            tokio::time::sleep(SURVEY_INTERVAL).await;
+        }
+    }
+
+    /// Returns a server's survey of a pool. The parts of a server that gives none count as down.
+    async fn survey(&self, state: &ClusterState, server: &Name, pool: &Name) -> Option<(Name, Survey)> {
+        check_server_alive(state, server).ok()?;
+        let client = self.agents.client(state.servers.get(server)?).ok()?;
+        let answer: Result<Survey> = tokio::time::timeout(SURVEY_TIMEOUT, client.post(SURVEY_PATH, pool)).await.ok()?;
+        let survey = answer.inspect_err(|error| tracing::warn!(%server, %pool, %error, "cannot survey a pool")).ok()?;
+        Some((server.clone(), survey))
+    }
+
     /// Asks the servers to check each new directory and each new client. With `claim`, they also claim the directories.
     async fn check_servers(&self, state: &ClusterState, record: &Record, claim: bool) -> Result<Vec<Export>> {
         let Some(source) = record.spec.storage_source() else { return Ok(Vec::new()) };
-        let before = plan::storage::shared::find(state, &record.name).and_then(|before| before.spec.storage_source());
+        let stored = plan::storage::shared::find(state, &record.name);
+        let before = stored.and_then(|before| before.spec.storage_source());
         let (known, mut asked) = (before.as_ref().map(Source::directories).unwrap_or_default(), Vec::new());
         for place in source.directories() {
             let check = Check::Directory {
@@ -95,6 +136,7 @@ impl SharedStorage {
                 path: place.path.to_owned(),
                 port: place.port,
                 claim,
+                pool: stored.and_then(|stored| membership(stored, place.server)),
             };
             if !known.contains(&place) {
                 asked.push(self.check_server(state, place.server, Some(check)));
@@ -122,6 +164,26 @@ impl SharedStorage {
     }
 }
 
+/// Returns what a former part on this server must have recorded to return to a pool.
+fn membership(record: &Record, server: &Name) -> Option<Membership> {
+    let Spec::Pool(pool) = &record.spec else { return None };
+    Some(Membership { server: server.clone(), created: record.created, master: pool.master.map(|master| master.part) })
+}
+
+/// Stages the shares and pools that a server knows in a newer version than a store that has lost changes. Otherwise the
+/// servers would go back to the older one, which hides the files on newer parts and serves those on replaced ones.
+pub(crate) fn stage_newer_sources(txn: &mut Transaction, server: &Name, present: &BTreeMap<Name, PresentSource>) -> Result<()> {
+    for record in plan::storage::shared::newer_sources(&txn.state(), server, present) {
+        let (object, before) = (ObjectRef::new(record.spec.kind(), &record.name), txn.state());
+        txn.event(object, EventReason::Restored, format!("has the newer version that {server} knows from lost changes"));
+        txn.put(&record)?;
+        if record.spec.kind() == Kind::Share && !before.volumes.contains_key(record.name.as_str()) {
+            stage_whole_share(txn, &record)?;
+        }
+    }
+    Ok(())
+}
+
 /// Stages a share or pool. A new share comes with a volume that covers its whole directory.
 fn stage_record(txn: &mut Transaction, record: &Record) -> Result<()> {
     let (kind, name, state) = (record.spec.kind(), &record.name, txn.state());
@@ -136,6 +198,11 @@ fn stage_record(txn: &mut Transaction, record: &Record) -> Result<()> {
     if kind != Kind::Share || before.is_some() {
         return Ok(());
     }
+    stage_whole_share(txn, record)
+}
+
+fn stage_whole_share(txn: &mut Transaction, record: &Record) -> Result<()> {
+    let (kind, name) = (record.spec.kind(), &record.name);
     let storage = Storage { driver: Driver::Nfs, source: Some(name.clone()), ..Storage::default() };
     txn.put(&Volume { name: name.to_string(), created: record.created, storage, epoch: 1, ..Volume::default() })?;
     txn.set_owner(&volume_ref(name.as_str()), &ObjectRef::new(kind, name))

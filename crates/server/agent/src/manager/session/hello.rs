@@ -12,7 +12,10 @@ use model::{
     },
     path::AGENT_HELLO,
     view::{Hello, HelloResponse},
-    volume::Role,
+    volume::{
+        Role,
+        shared_storage::{PresentSource, Source},
+    },
 };
 use std::{convert::Infallible, net::IpAddr, sync::Arc, time::Duration};
 use wire::client::Client;
@@ -94,6 +97,10 @@ impl Session {
         });
         let assigned = state.assignment.iter().flat_map(|assignment| &assignment.volumes);
         let epochs = assigned.filter(|(_, told)| told.role == Role::Holder).map(|(name, told)| (name.clone(), told.epoch));
+        let shared = state.assignment.iter().flat_map(|assignment| &assignment.shared);
+        let sources = shared.filter(|(_, told)| !matches!(told.source, Source::External(_))).map(|(name, told)| {
+            (name.clone(), PresentSource { created: told.created, changed: told.changed, source: told.source.clone() })
+        });
         Some(ServerData {
             disk,
             process: stamps.process,
@@ -101,6 +108,7 @@ impl Session {
             instances: instances.collect(),
             volumes,
             epochs: epochs.collect(),
+            sources: sources.collect(),
         })
     }
 }

@@ -12,11 +12,14 @@ use crate::shared::{
 use model::resource::{Pool, pool::REPLICA_SET_SIZE};
 use std::{io, path::Path};
 
+/// The file in a part's directory that records that the layouts include its replica set.
+pub const DONE_FILE: &str = "laid-out";
+
 /// Starts the worker that adds a new replica set to the layout of every directory, if the brick at `index` is the first of that
 /// set. A marker file in the brick's directory records that the worker has finished.
 pub fn ensure(here: Context<'_>, pool: &Pool, index: usize) -> io::Result<()> {
     let part = &pool.parts[index];
-    let done = Path::new(&part.path).join("laid-out");
+    let done = Path::new(&part.path).join(DONE_FILE);
     if index == 0 || index + REPLICA_SET_SIZE != pool.parts.len() || done.exists() {
         return Ok(());
     }

@@ -7,11 +7,13 @@ mod volfile;
 
 use super::{
     check::find_library,
-    context::{Context, create_private_dir, entries},
+    context::{Context, create_private_dir, remove},
     daemon::Daemon,
+    heal_index,
     mount::{self, MountMethod},
     mount_table::is_mounted,
-    part, subprocess,
+    part::{self, FailedDisks},
+    subprocess,
     worker::{self, Operation},
 };
 use model::{
@@ -54,11 +56,11 @@ fn volfile_server_args(here: Context<'_>, volfile: &str) -> Vec<String> {
 }
 
 impl Gluster {
-    pub fn serve(&mut self, here: Context<'_>, pool: &Pool) -> io::Result<Vec<PartReport>> {
+    pub fn serve(&mut self, here: Context<'_>, pool: &Pool, failed: &FailedDisks) -> io::Result<Vec<PartReport>> {
         if self.volfiles.is_none() {
             self.volfiles = Some(getspec::Server::start(&here.file(SOCKET))?);
         }
-        let mut parts = part::serve_all(here, pool, |index| ensure_brick(here, pool, index))?;
+        let mut parts = part::serve_all(here, pool, failed, |index| ensure_brick(here, pool, index))?;
         match parts.iter_mut().find(|part| part.pending > 0) {
             Some(part) => part.damaged = self.count_split_brain(here, pool),
             None => self.split = None,
@@ -90,11 +92,12 @@ impl Gluster {
 fn ensure_brick(here: Context<'_>, pool: &Pool, index: usize) -> io::Result<PartReport> {
     let part = &pool.parts[index];
     let directory = volfile::directory(part);
-    let indices = Path::new(&directory).join(volfile::INDICES);
+    let indices = Path::new(&directory).join(heal_index::INDICES);
     part::open(here, part, || {
         if part.replacement {
             mark_as_empty(here, pool, index)?;
         }
+        set_former_brick_aside(part)?;
         fs::create_dir_all(&indices)?;
         xattr::set(&directory, "trusted.glusterfs.volume-id", &volfile::id(here).to_be_bytes())?;
         File::open(&directory)?.sync_all()
@@ -106,8 +109,26 @@ fn ensure_brick(here: Context<'_>, pool: &Pool, index: usize) -> io::Result<Part
     healer.restart_with("vol", &volfile::self_heal_daemon(here, pool, index))?;
     healer.ensure(internal_client(&healer, "--client-pid=-6").args(["--process-name", "glustershd"]))?;
     fix_layout::ensure(here, pool, index)?;
-    let pending = entries(&indices.join("xattrop")).filter(|entry| !entry.starts_with("xattrop")).take(PENDING_MAX).count();
+    let pending = heal_index::pending(Path::new(&directory)).take(PENDING_MAX).count();
     Ok(PartReport { pending: pending as u64, ..PartReport::default() })
+}
+
+/// Renames the brick of a directory that is taken back, so that the new brick starts empty. Nothing records the changes that the
+/// former brick has missed, so GlusterFS would serve its files as current.
+fn set_former_brick_aside(part: &Part) -> io::Result<()> {
+    let (top, brick) = (Path::new(&part.path), volfile::directory(part));
+    if part::has_been_used(top) && Path::new(&brick).exists() {
+        fs::rename(&brick, format!("{brick}-{}", base::env::now_millis()))?;
+    }
+    remove(&top.join(fix_layout::DONE_FILE))
+}
+
+/// Returns the ports of the bricks that lack changes which the brick at `index` has.
+pub fn outdated_peers(pool: &Pool, index: usize) -> io::Result<Vec<u16>> {
+    let (directory, set) = (volfile::directory(&pool.parts[index]).into(), Pool::replica_set(index));
+    let names = set.clone().map(volfile::client_name).collect();
+    let found: Vec<usize> = worker::call(&Operation::FindOutdated { directory, names })?;
+    Ok(found.into_iter().filter_map(|position| pool.parts.get(set.start + position)).map(|part| part.port).collect())
 }
 
 /// Returns the command for one of GlusterFS's internal clients, which it recognises by their negative client pid.

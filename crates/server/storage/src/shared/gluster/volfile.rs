@@ -1,6 +1,9 @@
 //! Renders volfiles, which describe the stacks of translators that GlusterFS's programs run. It does no I/O.
 
-use crate::shared::context::{Context, joined};
+use crate::shared::{
+    context::{Context, joined},
+    heal_index::INDICES,
+};
 use model::resource::{
     Pool,
     pool::{Part, REPLICA_SET_SIZE},
@@ -9,8 +12,6 @@ use std::net::Ipv4Addr;
 
 /// The name of the GlusterFS volume in every pool. It is part of attributes on the bricks, and must never change.
 pub const VOLUME: &str = "pool";
-/// The directory in which a brick records the files that other bricks lack.
-pub const INDICES: &str = ".glusterfs/indices";
 /// GlusterFS's ping timeout in seconds, instead of its default of 42. Writes stall for up to twice this time when a brick
 /// disappears.
 const PING_TIMEOUT: u8 = 5;
@@ -93,7 +94,7 @@ pub fn brick(here: Context<'_>, pool: &Pool, index: usize) -> String {
 
 /// Renders the replica set that contains the brick at `index`. Writes need a majority of the set's bricks.
 pub fn replica_set(here: Context<'_>, pool: &Pool, index: usize, more: &[&str]) -> String {
-    let members = index - index % REPLICA_SET_SIZE..index - index % REPLICA_SET_SIZE + REPLICA_SET_SIZE;
+    let members = Pool::replica_set(index);
     let client = |index: usize| {
         let part = &pool.parts[index];
         // A brick whose server has left the cluster keeps its position, with an address that can never respond.
