@@ -252,7 +252,8 @@ mod tests {
 
     #[test]
     fn a_part_returns_only_to_its_own_pool_and_not_after_its_master_was_replaced() {
-        let of = |server: &str, created, master| Membership { server: server.parse().unwrap(), created: Timestamp(created), master };
+        let of =
+            |server: &str, created, master| Membership { server: server.parse().unwrap(), created: Timestamp(created), master };
         let all = [of("s1", 1, None), of("s1", 1, Some(7501)), of("s1", 1, Some(7500)), of("s1", 2, None), of("s2", 1, None)];
         assert_eq!(all.map(|own| own.may_return_to(&of("s1", 1, Some(7501)))), [true, true, false, false, false]);
     }

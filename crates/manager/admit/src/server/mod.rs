@@ -106,6 +106,13 @@ pub fn remove(state: &ClusterState, spec: &ServerSpec, force: bool) -> Result<()
     Ok(())
 }
 
+/// Rejects the deletion of a running server while a pool may have no other current copy of a file. Force does not override this,
+/// because the data can still be copied.
+pub fn check_pools_have_copies(state: &ClusterState, name: &Name) -> Result<()> {
+    let Some(reliance) = plan::storage::shared::pools_relying_on(state, name).into_iter().next() else { return Ok(()) };
+    Err(Error::conflict(reliance).hint("wait until the pool is healthy, or turn the server off to accept the loss"))
+}
+
 /// Rejects a server that still has containers.
 fn check_no_containers(state: &ClusterState, server: &ServerSpec) -> Result<()> {
     let name = &server.name;

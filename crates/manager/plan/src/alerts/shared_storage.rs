@@ -49,14 +49,24 @@ fn lack_of_space(health: &StorageHealth) -> Option<&Problem> {
     first(health, &[ProblemCode::StorageFull, ProblemCode::StorageNoSpace])
 }
 
+/// Returns a problem that fails a client's write. One failed directory does so only in a share, which has no other.
+fn refused_write(health: &StorageHealth) -> Option<&Problem> {
+    let is_replicated = |place: &String| health.parts.len() > 1 && health.parts.iter().any(|part| part.path == *place);
+    let mut unwritable = health.coded_problems.iter().filter(|problem| problem.code == ProblemCode::StorageUnwritable);
+    let refused = unwritable.find(|problem| !problem.facts.get("place").is_some_and(is_replicated));
+    refused.or_else(|| first(health, &[ProblemCode::MountFailed]))
+}
+
 /// Returns the condition, the description and the cause of the most serious fault, apart from a lack of space.
 fn fault(health: &StorageHealth) -> Option<(Condition, &'static str, String)> {
-    use ProblemCode::{ChunksLost, MountFailed, PartDown, PartUnreachable, SplitBrain, StorageUnwritable, TooFewReplicas};
+    use ProblemCode::{ChunksLost, PartDown, PartUnreachable, SplitBrain, StorageUnwritable, TooFewReplicas};
     let (condition, what, problem) = if health.state == StorageState::Down {
         (Condition::DiskFailing, "is down", health.coded_problems.first()?)
-    } else if let Some(problem) = first(health, &[StorageUnwritable, MountFailed]) {
+    } else if let Some(problem) = refused_write(health) {
         // A closed port explains a failed write better than its error does.
         (Condition::DiskFailing, "refuses writes", first(health, &[PartUnreachable]).unwrap_or(problem))
+    } else if let Some(problem) = first(health, &[StorageUnwritable]) {
+        (Condition::DiskFailing, "has a failing disk", problem)
     } else if let Some(problem) = first(health, &[ChunksLost, SplitBrain]) {
         (Condition::DiskFailing, "has damaged files", problem)
     } else if let Some(problem) = first(health, &[PartDown, PartUnreachable, TooFewReplicas]) {
@@ -102,13 +112,14 @@ mod tests {
     #[test]
     fn each_fault_of_a_pool_raises_an_alert() {
         let used = |percent: u8| json!({"mount": {"ready": {"size": 1, "used_percent": percent}}});
-        let problem = |code: &str| json!({"problems": [{"code": code}]});
+        let problem = |code: &str, place: &str| json!({"problems": [{"code": code, "facts": {"place": place}}]});
         assert!(alerts(json!({})).is_empty() && alerts(json!({"unconfirmed": true})).is_empty());
         for (report, expected) in [
             (used(95), "disk_full: pool tank is nearly full"),
             (used(99), "disk_full: pool tank is full"),
-            (problem("storage_no_space"), "disk_full: pool tank is full"),
-            (problem("storage_unwritable"), "disk_failing: pool tank refuses writes"),
+            (problem("storage_no_space", "/srv/tank"), "disk_full: pool tank is full"),
+            (problem("storage_unwritable", "the mount"), "disk_failing: pool tank refuses writes"),
+            (problem("storage_unwritable", "/srv/tank"), "disk_failing: pool tank has a failing disk"),
             (json!({"mount": {"failed": "no answer"}}), "disk_failing: pool tank refuses writes"),
             (json!({"parts": [{"port": PORTS[2], "damaged": 1}]}), "disk_failing: pool tank has damaged files"),
             (json!({"parts": [{"port": PORTS[2], "pending": 1}]}), "replica_behind: pool tank lacks copies"),

@@ -144,7 +144,8 @@ mod tests {
     #[test]
     fn a_directory_with_files_is_accepted_only_as_a_former_part_of_the_same_pool() {
         let top = tempfile::tempdir().unwrap();
-        let of = |created, master| Membership { server: "s1".parse().unwrap(), created: Timestamp(created), master: Some(master) };
+        let of =
+            |created, master| Membership { server: "s1".parse().unwrap(), created: Timestamp(created), master: Some(master) };
         let pools = [None, Some(of(1, 7500)), Some(of(1, 7501)), Some(of(2, 7500))];
         let accepted = || pools.each_ref().map(|pool| refusal_of_contents(top.path(), pool.as_ref()).is_none());
         assert_eq!(accepted(), [true; 4]);

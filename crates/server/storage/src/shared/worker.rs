@@ -77,7 +77,8 @@ pub enum Operation {
         directory: PathBuf,
         names: Vec<String>,
     },
-    /// Writes and flushes a file through the mount of a pool, and returns the [`WriteFault`], if there is one. Each client has its own `file`.
+    /// Writes and flushes a file through the mount of a pool, and returns the [`WriteFault`], if there is one. Each client has
+    /// its own `file`.
     TestPool {
         root: PathBuf,
         file: String,
@@ -182,16 +183,16 @@ fn probe(path: &Path) -> io::Result<Option<Space>> {
     Ok(Some(Space { size: Bytes(room.blocks() * room.fragment_size()), used_percent: 100 - free.min(100) as u8 }))
 }
 
-fn test_write(directory: &Path, file: &str) -> Option<WriteFault> {
-    let error = base::disk::try_write(directory, file).err()?;
+/// Returns the fault that the error of a test write shows, or `None` if a working disk can cause the error too.
+fn write_fault(error: &io::Error) -> Option<WriteFault> {
     if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) {
         return Some(WriteFault::Full);
     }
-    base::disk::describe_fault(&error).map(WriteFault::Refused)
+    base::disk::describe_fault(error).map(WriteFault::Refused)
 }
 
 fn test_disk(directory: &Path, driver: Driver) -> Option<WriteFault> {
-    test_write(directory, WRITE_TEST).or_else(|| {
+    base::disk::try_write(directory, WRITE_TEST).err().as_ref().and_then(write_fault).or_else(|| {
         let room = statvfs(directory).ok()?;
         let is_full = match driver {
             // A brick refuses writes in the last percent of its disk.
@@ -210,7 +211,9 @@ fn test_pool(root: &Path, file: &str, has_trash: bool) -> io::Result<Option<Writ
         // MooseFS would keep each deleted file for a day. A pool that refuses this fails the test too.
         let _ = subprocess::run(Command::new("mfssettrashtime").args(["0", "."]));
     }
-    Ok(test_write(Path::new("."), file))
+    // Any error counts, because a client's write would get it too.
+    let failed = base::disk::try_write(Path::new("."), file).err();
+    Ok(failed.map(|error| write_fault(&error).unwrap_or_else(|| WriteFault::Refused(error.to_string()))))
 }
 
 fn unmount(at: &Path, force: bool) -> io::Result<()> {

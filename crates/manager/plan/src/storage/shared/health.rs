@@ -1,6 +1,6 @@
 //! Reports the health of NFS shares and storage pools, for `roost show`, `roost why` and metrics.
 
-use super::{find, report, volumes};
+use super::{find, lost_changes::successor, report, sources, volumes};
 use api::{
     ClusterState, Name, Result, Target,
     cluster::server::Liveness,
@@ -44,10 +44,11 @@ pub fn health(state: &ClusterState, record: &Record) -> Option<StorageHealth> {
         ..StorageHealth::default()
     };
     let disconnected = disconnected_parts(state, name, &source);
+    let superseded = successor(state, record).map(|newer| format!("the newer pool {newer} has its ports"));
     for (index, place) in source.directories().into_iter().enumerate() {
         let PartReport { port, fault, pending, damaged, orphaned, disk_unusable, .. } =
             part_report(state, name, place.server, place.port);
-        let fault = fault.or(orphaned.map(|_| "it cannot reach the master".to_owned()));
+        let fault = superseded.clone().or(fault).or(orphaned.map(|_| "it cannot reach the master".to_owned()));
         let fault = fault.or_else(|| disconnected.get(&port).cloned());
         (health.pending, health.damaged) = (health.pending.max(pending), health.damaged.max(damaged));
         health.settled &= fault.is_none() || disk_unusable || state.liveness(place.server) != Liveness::Alive;
@@ -83,6 +84,23 @@ pub fn health(state: &ClusterState, record: &Record) -> Option<StorageHealth> {
         StorageState::Healthy
     };
     Some(health)
+}
+
+/// Describes each pool that may lack a current copy of a file without the working parts on this server. Only reports from after
+/// the pool's last change can show that it does not.
+pub fn pools_relying_on(state: &ClusterState, server: &Name) -> Vec<String> {
+    let mut found = Vec::new();
+    for (record, _) in sources(state).filter(|(_, source)| matches!(source, Source::Pool(_))) {
+        let is_served = |part: &PartHealth| part.server == *server && part.fault.is_none();
+        let Some(seen) = health(state, record).filter(|seen| seen.parts.iter().any(is_served)) else { continue };
+        let why = match seen.parts.iter().find(|part| part.server != *server && part.fault.is_some()) {
+            Some(part) => format!("{}:{} is down", part.server, part.path),
+            None if seen.pending > 0 || !is_confirmed(state, record) => "it is healing".to_owned(),
+            None => continue,
+        };
+        found.push(format!("{server} may have the only current copy of files in pool {}, because {why}", record.name));
+    }
+    found
 }
 
 /// Returns the fault of each part whose chunk server offers the MooseFS master no storage, by port.
@@ -177,7 +195,7 @@ fn suggest_fix(name: &Name, source: &Source, parts: &[PartHealth]) -> Option<Str
     let Source::Pool(pool) = source else { return None };
     let server = &parts.iter().find(|part| part.fault.is_some())?.server;
     match is_down(source, parts) {
-        true => pool.master.map(|_| format!("if the master is gone for good: roost pool promote {name}")),
+        true => pool.master.map(|_| format!("if the master is gone for good, or stays stopped: roost pool promote {name}")),
         false => Some(format!("if the part is gone for good: roost pool replace {name} {server} <server>:<path>")),
     }
 }
@@ -196,9 +214,9 @@ pub fn explain(cluster: &ClusterState, target: &Target, answer: Result<Explanati
         cluster.jobs.get(name).map(|job| &job.template).or_else(|| cluster.containers.get(name).map(|one| &one.template));
     let Some(template) = template else { return answer.or_else(|error| about(name).ok_or(error)) };
     let mut why = answer?;
-    let sources: BTreeSet<_> =
+    let used: BTreeSet<_> =
         template.volumes().filter_map(|volume| cluster.volumes.get(volume)?.storage.source.as_ref()).collect();
-    for Explanation { answer, facts, fix, .. } in sources.into_iter().filter_map(about) {
+    for Explanation { answer, facts, fix, .. } in used.into_iter().filter_map(about) {
         why.facts.extend(facts.first().map(|fact| format!("{answer}: {fact}")));
         why.fix = why.fix.or(fix);
     }
@@ -208,7 +226,7 @@ pub fn explain(cluster: &ClusterState, target: &Target, answer: Result<Explanati
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::shared::testing::{PORTS, cluster};
+    use crate::storage::shared::testing::{PORTS, cluster, name};
     use serde_json::{Value, json};
 
     /// Returns the health of a pool whose servers report nothing wrong, apart from `first` on s1.
@@ -236,6 +254,18 @@ mod tests {
         let alone = health_with("moosefs", json!({"parts": [{"port": PORTS[0], "disconnected": [PORTS[2]]}]}));
         assert_eq!(Vec::from_iter(alone.parts.iter().map(|part| part.fault.is_some())), [false, false, true]);
         assert!(alone.problems[0].contains("TCP port 7504"), "{alone:?}");
+    }
+
+    #[test]
+    fn a_pool_relies_on_each_server_until_the_other_copies_are_confirmed() {
+        let relies_on_s2 = |first: Value| {
+            let (state, _) = cluster("gluster", [first, json!({}), json!({})]);
+            !pools_relying_on(&state, &name("s2")).is_empty()
+        };
+        assert!(!relies_on_s2(json!({})));
+        assert!(relies_on_s2(json!({"changed": 1})));
+        assert!(relies_on_s2(json!({"parts": [{"port": PORTS[0], "pending": 1}]})));
+        assert!(relies_on_s2(json!({"parts": [{"port": PORTS[0], "fault": "gone"}]})));
     }
 
     #[test]

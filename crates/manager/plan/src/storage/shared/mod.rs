@@ -9,7 +9,7 @@ mod share;
 #[cfg(test)]
 pub(crate) mod testing;
 
-pub use health::{explain, health};
+pub use health::{explain, health, pools_relying_on};
 pub use lost_changes::newer_sources;
 pub use pool::promote;
 pub use removal::{Removal, Surveys};
@@ -81,7 +81,7 @@ pub(crate) fn assigned_sources(state: &ClusterState) -> BTreeMap<Name, AssignedS
         let volumes = volumes(state, &record.name).map(|volume| volume.name.clone()).collect();
         (record.name.clone(), AssignedSource { created: record.created, changed: record.changed, source, addresses, volumes })
     };
-    sources(state).map(one).collect()
+    sources(state).filter(|(record, _)| lost_changes::successor(state, record).is_none()).map(one).collect()
 }
 
 /// Returns the servers that mount the share or pool of a volume. Servers whose mount is ready come first.
@@ -103,6 +103,10 @@ pub(crate) fn mounting_servers(state: &ClusterState, storage: &Storage) -> Vec<N
 /// also pass [`Removal::check`].
 pub fn admit(state: &ClusterState, record: Record) -> Result<Record> {
     let (name, before) = (&record.name, find(state, &record.name));
+    if let Some(newer) = before.and_then(|before| lost_changes::successor(state, before)) {
+        return Err(Error::conflict(format!("pool {name} cannot run, because the newer pool {newer} has its ports"))
+            .hint(format!("it was deleted in changes that the store has lost: roost pool delete {name}")));
+    }
     let spec: Spec = match (record.spec.clone(), before.map(|before| &before.spec)) {
         (Spec::Share(spec), None) => share::add(state, name, spec)?.into(),
         (Spec::Share(spec), Some(Spec::Share(old))) => share::change(state, name, spec, old)?.into(),

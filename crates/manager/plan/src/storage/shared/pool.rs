@@ -87,8 +87,10 @@ pub fn promote(state: &ClusterState, name: &Name, pool: &Pool, request: &Promoti
         return Err(match stopped_at {
             Some(_) => Error::conflict(format!("no metalogger has all changes of the master on {server}"))
                 .hint(format!("if the master has just stopped, try again in ten seconds; to lose those changes: {forced}")),
-            None => Error::conflict(format!("the master on {server} may only be cut off, and what it still writes would be lost"))
-                .hint(format!("turn the server off, then: {forced}")),
+            None => {
+                Error::conflict(format!("the master on {server} may only be cut off, and what it still writes would be lost"))
+                    .hint(format!("turn the server off, then: {forced}"))
+            }
         });
     }
     let parts: Vec<_> = pool.parts.iter().filter(|part| loses_nothing || part.server != *server).cloned().collect();
@@ -101,7 +103,8 @@ pub fn promote(state: &ClusterState, name: &Name, pool: &Pool, request: &Promoti
                 .hint("if the master has just stopped, try again in ten seconds"));
         }
     }
-    let newest = parts.iter().rev().filter(|part| *part != old && seen(part).orphaned > Some(0)).max_by_key(|part| seen(part).orphaned);
+    let newest =
+        parts.iter().rev().filter(|part| *part != old && seen(part).orphaned > Some(0)).max_by_key(|part| seen(part).orphaned);
     let part = newest.ok_or_else(|| Error::conflict(format!("no metalogger of pool {name} has a copy of the metadata")))?.port;
     Ok(Pool { parts, master: Some(Master { part, ..master }), ..*pool })
 }

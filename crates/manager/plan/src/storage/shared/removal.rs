@@ -62,7 +62,8 @@ impl<'a> Removal<'a> {
             (None, PoolType::Moosefs) => self.obstacle_in_moosefs(surveys),
         };
         obstacle.map_or(Ok(()), |why| {
-            Err(Error::conflict(format!("{} cannot be replaced while {why}", self.part())).hint(format!("see: roost why {}", self.name)))
+            Err(Error::conflict(format!("{} cannot be replaced while {why}", self.part()))
+                .hint(format!("see: roost why {}", self.name)))
         })
     }
 
@@ -75,7 +76,8 @@ impl<'a> Removal<'a> {
     /// Both other bricks must be up, because they mark the new brick as empty. If the old brick is up too, both must be current,
     /// since waiting achieves that. If it is down, one current brick with data is enough.
     fn obstacle_in_gluster(&self, surveys: &Surveys) -> Option<String> {
-        let others: Vec<_> = self.group().filter(|index| *index != self.index).map(|index| (index, &self.pool.parts[index])).collect();
+        let others: Vec<_> =
+            self.group().filter(|index| *index != self.index).map(|index| (index, &self.pool.parts[index])).collect();
         for (_, part) in &others {
             if !is_served(surveys, part) {
                 return Some(format!("{part} is down"));
@@ -93,15 +95,17 @@ impl<'a> Removal<'a> {
     }
 
     /// The master does not say which parts have a chunk. While it counts the old part, every chunk therefore needs two copies.
+    /// A chunk without any copy may be on the old part, unless that is counted and works.
     fn obstacle_in_moosefs(&self, surveys: &Surveys) -> Option<String> {
         let Some(count) = self.chunks(surveys) else { return Some("the master is down".to_owned()) };
+        let is_counted = count.counted.contains(&self.part().port);
         if let Some(part) = self.counted_but_down(surveys, count).find(|part| *part != self.part()) {
             Some(format!("{part} is down"))
         } else if count.is_provisional {
             Some("the master is still counting the copies".to_owned())
-        } else if count.missing > 0 {
+        } else if count.missing > 0 && !(is_counted && is_served(surveys, self.part())) {
             Some(format!("it may have chunks that no other part has: {} have no copy", count.missing))
-        } else if count.single > 0 && count.counted.contains(&self.part().port) {
+        } else if count.single > 0 && is_counted {
             Some(format!("the pool is healing: {} chunks have only one copy", count.single))
         } else {
             None
@@ -174,12 +178,14 @@ mod tests {
 
     #[test]
     fn a_chunk_server_is_replaced_only_if_every_chunk_has_another_copy() {
-        let third = |chunks: Value, second: Value, own: Value| replaceable("moosefs", [json!({"chunks": chunks}), second, own])[2];
+        let third =
+            |chunks: Value, second: Value, own: Value| replaceable("moosefs", [json!({"chunks": chunks}), second, own])[2];
         let (well, others) = (|| json!({}), &PORTS[..2]);
         assert!(third(json!({"counted": PORTS, "pending": 4}), well(), well()));
         assert!(!third(json!({"counted": PORTS, "single": 1}), well(), well()));
         assert!(third(json!({"counted": others, "single": 1}), well(), Value::Null));
         assert!(!third(json!({"counted": others, "missing": 1}), well(), Value::Null));
+        assert!(third(json!({"counted": PORTS, "missing": 1}), well(), well()));
         assert!(!third(json!({"counted": PORTS, "is_provisional": true}), well(), well()));
         assert!(!third(json!({"counted": PORTS}), json!({"served": []}), well()), "the other copy may be on a failed disk");
         assert!(!third(Value::Null, well(), well()));

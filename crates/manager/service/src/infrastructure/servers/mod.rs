@@ -121,7 +121,14 @@ impl Servers {
     /// Starts or ends the draining of a server.
     pub async fn set_draining(&self, actor: &Actor, name: &Name, draining: bool, dry_run: bool) -> Result<ChangeSummary> {
         let changed = self.cluster.transact(actor, dry_run, |txn| {
-            let spec = find(&txn.state(), name)?;
+            let state = txn.state();
+            let spec = find(&state, name)?;
+            // A drain removes no part, and a failing server must be emptied in any case.
+            if draining {
+                for reliance in plan::storage::shared::pools_relying_on(&state, name) {
+                    txn.warn(format!("keep the server on: {reliance}"));
+                }
+            }
             stage_change(
                 txn,
                 &spec,
@@ -187,6 +194,7 @@ impl Servers {
             let state = txn.state();
             let spec = find(&state, name)?;
             admit::server::remove(&state, &spec, force)?;
+            admit::server::check_pools_have_copies(&state, name)?;
             txn.note(format!("remove server {name}"));
             txn.notes(conflicts::deletion_effects(&state, name));
             data_conflicts::stage(txn, conflicts::after_deletion(&state, name, txn.now()))?;

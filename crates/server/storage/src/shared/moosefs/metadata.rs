@@ -104,7 +104,8 @@ pub fn read_version(mut stream: TcpStream) -> io::Result<u64> {
 ///
 /// A master that has `saved` all of its metadata when it stopped has lost no change, and does not wait for a silent server.
 pub fn obstacle(own: u64, saved: bool, others: &[(&model::Name, Option<u64>)]) -> Option<String> {
-    if let Some((server, Some(newer))) = others.iter().max_by_key(|(_, version)| *version).filter(|(_, found)| *found > Some(own)) {
+    if let Some((server, Some(newer))) = others.iter().max_by_key(|(_, version)| *version).filter(|(_, found)| *found > Some(own))
+    {
         return Some(format!("its metadata ends at change {own}, and the metalogger on {server} has change {newer}"));
     }
     let (server, _) = others.iter().find(|(_, version)| version.is_none() && !saved)?;
