@@ -4,6 +4,7 @@
 mod faults;
 mod invalid_input;
 mod kernel_nfs;
+mod pools;
 
 use crate::{TIMEOUT, fails, ok, script, tree, volume_dir, words};
 use api::{

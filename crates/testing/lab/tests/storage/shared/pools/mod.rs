@@ -1,0 +1,119 @@
+//! Tests that pools keep their files through replacements, faults and a restore of the manager, and report what is wrong.
+
+mod fixture;
+mod random;
+
+use crate::{TIMEOUT, fails, ok, words};
+use api::volume::shared_health::StorageState;
+use fixture::Fixture;
+use lab::eventually;
+
+/// Repeats a change until Roost allows it.
+#[track_caller]
+fn insist(pool: &Fixture, line: &str) {
+    eventually(TIMEOUT * 4, line, || pool.change(line).is_ok());
+}
+
+#[track_caller]
+fn wait_for_alert(pool: &Fixture, summary: &str) {
+    eventually(TIMEOUT * 2, summary, || pool.lab.roost(&words("alert list -o json")).stdout.contains(summary));
+}
+
+#[track_caller]
+fn wait_for_no_alert(pool: &Fixture) {
+    pool.settle();
+    eventually(TIMEOUT * 2, "the alerts resolve", || !pool.lab.roost(&words("alert list")).stdout.contains("tank"));
+}
+
+/// Replaces parts as fast as Roost allows, takes one back, and then restores a manager that knows none of the changes.
+fn replace_and_restore(kind: &str, grown: &[&str]) {
+    let pool = &mut Fixture::new(kind);
+    pool.back_up();
+    let first = pool.spec().parts;
+    for old in &first[1..] {
+        let new = pool.add_disk(old.server.as_str());
+        insist(pool, &format!("pool replace tank {old} {new}"));
+    }
+    insist(pool, &format!("pool replace tank s4 {}", first[1]));
+    let more = Vec::from_iter(grown.iter().map(|server| pool.add_disk(server).to_string()));
+    insist(pool, &format!("pool grow tank {}", more.join(" ")));
+    pool.settle();
+    pool.wait_for_writes(10);
+    pool.restore_manager();
+    pool.settle();
+    pool.assert_healthy_means_writable();
+    pool.assert_nothing_lost("s1", 0);
+}
+
+#[test]
+fn gluster_keeps_its_files_through_replacements_and_a_restore() {
+    replace_and_restore("gluster", &fixture::HOSTS);
+}
+
+#[test]
+fn moosefs_keeps_its_files_through_replacements_and_a_restore() {
+    replace_and_restore("moosefs", &["s5"]);
+}
+
+/// Checks that a closed port, a full disk and a failed disk are named and raise alerts, and that the failed disk can be replaced.
+fn report_faults(kind: &str) {
+    let pool = &mut Fixture::new(kind);
+    ok(&pool.lab, "alert settings --fire-after 10s --resolve-after 10s --disk-percent 100");
+    let parts = pool.spec().parts;
+    let (other, last) = (&parts[1], &parts[2]);
+
+    pool.block_ports("s5");
+    pool.wait_for_problem(&[&format!("cannot connect to s5: let TCP port {} through", last.port)]);
+    wait_for_alert(pool, &format!("let TCP port {} through", last.port));
+    pool.open_ports("s5");
+    wait_for_no_alert(pool);
+
+    pool.fill_disk(last);
+    pool.wait_for_problem(&[&last.path, "no space left"]);
+    wait_for_alert(pool, "pool tank is full");
+    pool.empty_disk(last);
+    wait_for_no_alert(pool);
+
+    pool.fail_disk(last);
+    pool.wait_for_problem(&[&last.path, "its disk has failed"]);
+    wait_for_alert(pool, "pool tank has a failing disk");
+    assert!(pool.lab.roost(&words("why tank")).stdout.contains("roost pool replace tank s5"));
+    fails(&pool.lab, "server delete s4 --force --no-uninstall", 4, "may have the only current copy");
+    pool.wait_for_writes(3);
+    let new = pool.add_disk("s5");
+    insist(pool, &format!("pool replace tank s5 {new}"));
+    pool.settle();
+
+    // The files must now be readable without the second part.
+    pool.fail_disk(other);
+    pool.wait_for_problem(&[&other.path, "its disk has failed"]);
+    pool.assert_nothing_lost("s1", 0);
+}
+
+#[test]
+#[ignore = "long: waits for an alert after each fault"]
+fn gluster_reports_closed_ports_and_full_and_failed_disks() {
+    report_faults("gluster");
+}
+
+#[test]
+#[ignore = "long: waits for an alert after each fault"]
+fn moosefs_reports_closed_ports_and_full_and_failed_disks() {
+    report_faults("moosefs");
+}
+
+#[test]
+#[ignore = "long: waits for a pool to heal"]
+fn a_moosefs_master_with_a_failed_disk_stops_and_forgets_no_file() {
+    let pool = &Fixture::new("moosefs");
+    let master = pool.spec().parts.remove(0);
+    pool.fail_disk(&master);
+    // Until Roost notices, the master accepts changes that only the metaloggers store.
+    pool.wait_for("the master stops", |health| health.state == StorageState::Down);
+    pool.power_off("s3");
+    pool.power_on("s3");
+    pool.settle();
+    pool.wait_for_writes(3);
+    pool.assert_nothing_lost("s1", 0);
+    assert_eq!(pool.spec().parts.len(), 3, "the former master's part stays");
+}
