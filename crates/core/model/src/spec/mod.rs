@@ -21,6 +21,7 @@ mod service_tags;
 mod stack_scope;
 mod start_order;
 pub mod system;
+pub mod system_pod;
 mod taint;
 mod task;
 mod template;
