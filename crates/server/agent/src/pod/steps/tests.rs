@@ -194,7 +194,7 @@ fn a_system_that_was_shut_down_from_inside_stays_off_unless_it_is_in_a_job() {
 
 #[test]
 fn a_system_gets_the_time_of_a_stop_command_only_for_that_stop() {
-    use model::spec::system::SHUTDOWN_GRACE;
+    use model::spec::system_pod::SHUTDOWN_GRACE;
     let mut template = testing::template();
     template.stop_grace = model::spec::default_grace();
     let first = &mut template.containers[0];
