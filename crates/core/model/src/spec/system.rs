@@ -125,6 +125,7 @@ fn validate_key(key: &str, value: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::spec::{ContainerTemplate, ImageRef, PodTemplate};
 
     fn errors_for(key: &str, value: &str) -> Vec<String> {
         let rules = SystemRules { lxc: vec![(key.to_owned(), value.to_owned())], ..SystemRules::default() };
@@ -181,7 +182,8 @@ mod tests {
     #[test]
     fn raw_keys_with_access_to_the_server_are_dangerous() {
         let flags = |key: &str| {
-            let mut pod = pod_of(ContainerKind::App);
+            let image = ImageRef { name: "debian".to_owned(), digest: None };
+            let mut pod = PodTemplate::new(ContainerTemplate::new(crate::Name::parse("container", "main").unwrap(), image));
             pod.containers[0].system.lxc.push((key.to_owned(), "x".to_owned()));
             pod.dangerous_flags().len()
         };
