@@ -188,7 +188,11 @@ fn an_upgrade_waits_until_new_instances_are_ready() {
     eventually(TIMEOUT, "all are ready", || lab.job("web").healthy == 3);
     let targets = lab.servers().iter().map(|server| (lab.address(server), 8080).into()).collect();
     let netns = lab.netns(OUTSIDE);
-    eventually(TIMEOUT, "the published port responds", || lab.curl("http://10.200.0.2:8080/").stdout == "one\n");
+    // Each server learns of the ready instances by itself.
+    for server in lab.servers() {
+        let url = format!("http://{}:8080/", lab.address(&server));
+        eventually(TIMEOUT, "the published port responds", || lab.curl(&url).stdout == "one\n");
+    }
     let asking = Requests::start(&netns, targets);
     lab.ok(&["upgradejob", "web", "--monitor", "1s", "--", "/bin/sh", "-c", &serve("two")]);
     assert_eq!(lab.job("web").healthy, 3);
