@@ -7,7 +7,7 @@ use crate::{
     Bytes, ClusterState, Name,
     project::{ProjectId, ProjectScope},
     resource::{
-        Acme, Kind, Record, Secret, Site, Spec, Tls,
+        Acme, Kind, Record, Records, Secret, Site, Spec, Tls,
         frontend::{proxy::HttpChange, visitors::VisitorChange},
     },
 };
@@ -108,13 +108,30 @@ impl Record {
 impl ClusterState {
     /// Returns each web server that has the site with this stored name, and the site's settings there.
     pub fn site_entries(&self, name: &str) -> Vec<(&Name, &Site)> {
-        let (project, host) = ProjectId::split(name);
-        let projects = [ProjectId::DEFAULT].into_iter().chain((!project.is_default()).then_some(project));
-        let records = projects.flat_map(|id| self.records.in_scope(Kind::Webserver, ProjectScope::One(id)));
-        let found = records.filter_map(|record| {
-            let Spec::Webserver(own) = &record.spec else { return None };
-            Some((&record.name, own.sites.get(host)?))
-        });
-        found.filter(|(webserver, site)| site.project_on(webserver) == project).collect()
+        site_entries(&self.records, name)
     }
+
+    /// Drops the fault of each site whose destinations are no longer those in `earlier`. Such a fault describes routes that are
+    /// gone, so the site has no verdict until its next check.
+    pub fn drop_outdated_site_faults(&mut self, earlier: &Records) {
+        let destinations = |records: &Records, name: &str| {
+            Vec::from_iter(site_entries(records, name).into_iter().map(|(_, site)| (site.backend.clone(), site.paths.clone())))
+        };
+        let failing = self.site_health.iter().filter(|(_, health)| health.fault().is_some()).map(|(name, _)| name);
+        let outdated = Vec::from_iter(failing.filter(|name| destinations(earlier, name) != destinations(&self.records, name)));
+        if !outdated.is_empty() {
+            self.set_site_health(outdated.into_iter().fold(self.site_health.clone(), |health, name| health.without(name)));
+        }
+    }
+}
+
+fn site_entries<'a>(records: &'a Records, name: &str) -> Vec<(&'a Name, &'a Site)> {
+    let (project, host) = ProjectId::split(name);
+    let projects = [ProjectId::DEFAULT].into_iter().chain((!project.is_default()).then_some(project));
+    let records = projects.flat_map(|id| records.in_scope(Kind::Webserver, ProjectScope::One(id)));
+    let found = records.filter_map(|record| {
+        let Spec::Webserver(own) = &record.spec else { return None };
+        Some((&record.name, own.sites.get(host)?))
+    });
+    found.filter(|(webserver, site)| site.project_on(webserver) == project).collect()
 }

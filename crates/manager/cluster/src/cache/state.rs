@@ -146,7 +146,11 @@ impl CachedState {
         } else if let Some(id) = key.strip_prefix(store_key::ENDED_TRANSFERS) {
             set_by_string(&mut self.ended_transfers, key, id, value)?;
         } else if let Some(place) = key.strip_prefix(store_key::RESOURCES) {
+            let earlier = (!s.site_health.is_empty()).then(|| s.records.clone());
             set_record(&mut s.records, key, place, value)?;
+            if let Some(earlier) = earlier {
+                s.drop_outdated_site_faults(&earlier);
+            }
         } else if let Some(name) = key.strip_prefix(store_key::USERS) {
             set_by_string(&mut s.users, key, name, value)?;
         } else if let Some(name) = key.strip_prefix(store_key::PROJECTS) {

@@ -47,13 +47,17 @@ impl SiteChecks {
     /// and replaces hung instances.
     pub async fn check_sites(&self, monitor: &mut Monitor) {
         let visitors = self.visitors(&self.cluster.state()).await;
-        let round = monitor.begin(&self.cluster.state(), &visitors, clock::now());
+        let checked = self.cluster.state();
+        let round = monitor.begin(&checked, &visitors, clock::now());
         let answers = self.answers(&round.visits).await;
         let state = self.cluster.state();
         let found = monitor.finish(&state, round, &answers);
         let health = found.health;
         if health != state.site_health {
-            self.cluster.cache().update(|cached| cached.state.set_site_health(health));
+            self.cluster.cache().update(|cached| {
+                cached.state.set_site_health(health);
+                cached.state.drop_outdated_site_faults(&checked.records);
+            });
         }
         for hung in &found.replacements {
             if let Err(error) = self.replace(hung).await {

@@ -57,6 +57,10 @@ fn check_why_output(lab: &Lab) {
     {
         assert!(picture.contains(line), "{line}: {picture}");
     }
+    // The site's check finds the fault too. Its verdict ends with the route, and not only with the next check.
+    let is_reported = || lab.roost(&["show", "ws"]).stdout.contains("to the visitors of x.example");
+    lab::eventually(crate::TIMEOUT, "the check reports the fault", is_reported);
     ok(lab, "pubapp ws x.example b.app:80 --replace");
-    assert!(!ok(lab, "show ws").stdout.contains('✗'));
+    let picture = ok(lab, "show ws").stdout;
+    assert!(!picture.contains('✗'), "{picture}");
 }
