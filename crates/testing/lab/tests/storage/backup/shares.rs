@@ -14,7 +14,8 @@ fn a_backup_names_the_file_systems_that_a_share_does_not_export() {
     assert_prints(lab, &format!("backup add volume/media --to {to}"), &[&warning("photos"), "proved"]);
     assert_prints(lab, "backup list", &[&warning("photos")]);
 
-    sh(lab, "s1", "umount media/photos; mount -t tmpfs later 'media/old films'");
+    // The NFS server may keep the file systems below its export open.
+    sh(lab, "s1", "umount --lazy media/photos; mount -t tmpfs later 'media/old films'");
     let said = assert_prints(lab, "backup run media", &[&warning("old films")]);
     assert!(!said.contains("photos"), "{said}");
     assert_prints(lab, &format!("backup add cluster --to {to}"), &[&warning("old films")]);
