@@ -33,7 +33,7 @@ pub async fn remove(job: &BackupContext, plan: &MaintenancePlan) -> Result<Compl
     let snapshots = remaining(plan, &session.list().await?);
     session.set_activity("removing restore points and unused data");
     let result = match expire::forget(&mut session, snapshots).await {
-        Err(error) => make_room(&mut session, plan, error).await,
+        Err(error) => make_room(&mut session, plan, error).await.map(|()| Vec::new()),
         removed => removed,
     };
     // The restore points may be gone even though their data is not.
@@ -59,7 +59,7 @@ fn remaining(plan: &MaintenancePlan, listed: &[ResticSnapshot]) -> Vec<String> {
 
 /// Deletes files without restic after it has failed with `refusal`, as it does in a full repository, and then lets restic finish.
 /// restic's messages do not tell a full repository from other faults, but the deletion is correct in any unlocked one.
-async fn make_room(session: &mut Session, plan: &MaintenancePlan, refusal: Error) -> Result<Vec<String>> {
+async fn make_room(session: &mut Session, plan: &MaintenancePlan, refusal: Error) -> Result<()> {
     let job = session.job.clone();
     let is_unlocked = session.quick_task::<Vec<RepositoryLock>>(Task::Locks).await.is_ok_and(|locks| locks.is_empty());
     if !is_unlocked {
@@ -74,9 +74,9 @@ async fn make_room(session: &mut Session, plan: &MaintenancePlan, refusal: Error
         hint: error.hint,
         ..Error::failed(refusal.message)
     })?;
-    let warnings = expire::forget(session, Vec::new()).await?;
-    job.record_damage(before).await?;
-    Ok(warnings)
+    // Any failure counts here, even with damaged snapshots, because the index may still list the deleted data.
+    session.task::<()>(Task::Forget(Vec::new())).await?;
+    job.record_damage(before).await
 }
 
 /// Removes dead locks, or all of them, and repairs the repository.
