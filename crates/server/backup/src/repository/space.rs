@@ -26,9 +26,10 @@ impl Repository {
 
     /// Deletes snapshots and unused packs without restic, which does nothing unless it can write a lock and a new index.
     pub(crate) fn make_room(&self, snapshots: &[String]) -> Result<()> {
-        let unused = self.unused_packs(snapshots)?;
-        let (saved, packs) = (self.list_files("snapshots")?, self.list_files("packs")?);
-        if !self.lock_ids()?.is_empty() {
+        let saved = self.list_files("snapshots")?;
+        let (unused, packs) = (self.unused_packs(snapshots)?, self.list_files("packs")?);
+        // The plan was made without a lock. Another machine's run may need the packs, whether it has ended since or not.
+        if !self.lock_ids()?.is_empty() || self.list_files("snapshots")?.iter().any(|id| !saved.contains(id)) {
             return Err(Error::conflict(format!("the repository {} is in use", self.access.repository)));
         }
         // The snapshots go first, so that an interruption leaves none without its data.
