@@ -112,16 +112,18 @@ impl Repository {
             return Ok(Vec::new());
         }
         let arguments: Vec<_> = ["repair", "packs", "--quiet"].into_iter().chain(packs.iter().map(String::as_str)).collect();
-        // Only restic 0.17 and later can copy the intact data out of a pack.
-        if self.restic.output(&arguments, "").is_ok() {
-            let describe = |id: &String| format!("removed the corrupt file {}, and kept its intact data", files::pack(id));
-            return Ok(packs.iter().map(describe).collect());
-        }
-        // A failed attempt may have removed some of the packs.
+        // Only restic 0.17 and later can copy the intact data out of a pack. The listing shows what the attempt has removed.
+        drop(self.restic.output(&arguments, ""));
         let present = self.list_files("packs")?;
-        let moved: Result<Vec<_>> =
-            packs.iter().filter(|id| present.contains(id)).map(|id| self.set_aside(&files::pack(id))).collect();
-        self.rebuild_index().and(moved)
+        let remove = |id: &String| {
+            if present.contains(id) {
+                self.set_aside(&files::pack(id))
+            } else {
+                Ok(format!("removed the corrupt file {}, and kept its intact data", files::pack(id)))
+            }
+        };
+        let changes: Result<Vec<_>> = packs.iter().map(remove).collect();
+        self.rebuild_index().and(changes)
     }
 }
 
