@@ -100,7 +100,9 @@ impl<'a> Bucket<'a> {
         let answer = self.curl(&format!("request = PUT\nheader = \"Content-Length: 0\"\n{source}{}", self.url_setting(to)))?;
         // A copy can fail after the status 200 has been sent.
         if !answer.contains("<CopyObjectResult") {
-            return Err(Error::failed(format!("the S3 server has not copied {from}")).detail(sanitise_message(answer)));
+            // The rest of a refusal can repeat the request, with its access key and session token.
+            let code = element(&answer, "Code").unwrap_or("no error code");
+            return Err(Error::failed(format!("the S3 server has not copied {from}: {code}")));
         }
         self.delete(&[from.to_owned()])
     }
@@ -143,9 +145,14 @@ fn login(credentials: &str) -> Option<String> {
 
 /// Returns the region that the response to a `GetBucketLocation` request names.
 fn region_in(xml: &str) -> Option<&str> {
-    let (before, _) = xml.split_once("</LocationConstraint>").or_else(|| xml.split_once("</Region>"))?;
-    let (_, region) = before.rsplit_once('>')?;
-    (!region.is_empty() && region.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))).then_some(region)
+    element(xml, "LocationConstraint").or_else(|| element(xml, "Region"))
+}
+
+/// Returns the text of the first element with this name, if it is a single word.
+fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
+    let (before, _) = xml.split_once(&format!("</{name}>"))?;
+    let (_, word) = before.rsplit_once('>')?;
+    (!word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))).then_some(word)
 }
 
 #[cfg(test)]
@@ -167,6 +174,12 @@ mod tests {
         assert_eq!(region_in(r#"<LocationConstraint xmlns="x">eu-west-1</LocationConstraint>"#), Some("eu-west-1"));
         assert_eq!(region_in("<Error><Region>garage</Region></Error>"), Some("garage"));
         assert_eq!(region_in("<LocationConstraint></LocationConstraint>"), None);
+    }
+
+    #[test]
+    fn only_the_code_of_a_refusal_is_read() {
+        let refusal = "<Error><Code>SignatureDoesNotMatch</Code><CanonicalRequest>token:secret</CanonicalRequest></Error>";
+        assert_eq!([element(refusal, "Code"), element("Bad Gateway", "Code")], [Some("SignatureDoesNotMatch"), None]);
     }
 
     #[test]
