@@ -3,7 +3,7 @@
 use super::{BackupContext, Completion, session::Session};
 use api::{
     Error, Result, Timestamp,
-    backup::{Findings, Repaired, RepositoryDamage, Status, session::Task},
+    backup::{Findings, Location, Repaired, RepositoryDamage, Status, session::Task},
     project::ProjectScope,
 };
 use cluster::clock;
@@ -15,7 +15,11 @@ impl BackupContext {
         let cached = self.cluster().cached();
         let all = self.backups.in_scope(&cached.state, ProjectScope::All);
         let sharing = all.iter().filter(|other| other.spec.to.trim_end_matches('/') == self.spec.to.trim_end_matches('/'));
-        sharing.filter_map(|other| other.status_in(&cached).damage).max_by_key(|damage| damage.updated).unwrap_or_default()
+        // Each server may have its own directory of this name, and a check of one says nothing about another.
+        let (is_directory, server) =
+            (matches!(Location::parse(&self.spec.to), Ok(Location::Directory(_))), self.status_in(&cached).server);
+        let statuses = sharing.map(|other| other.status_in(&cached)).filter(|status| !is_directory || status.server == server);
+        statuses.filter_map(|status| status.damage).max_by_key(|damage| damage.updated).unwrap_or_default()
     }
 
     /// Returns the backup's status, with the damage that any backup has found in its repository.
