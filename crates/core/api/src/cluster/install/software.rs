@@ -43,6 +43,7 @@ pub const PACKAGES: &[Package] = &[
     Package { name: "mmdebstrap", file: "mmdebstrap", services: &[], need: Need::Optional },
     Package { name: "git", file: "git", services: &[], need: Need::Optional },
     Package { name: "restic", file: "restic", services: &[], need: Need::Optional },
+    Package { name: "curl", file: "curl", services: &[], need: Need::Optional },
     Package { name: "arch-test", file: "arch-test", services: &[], need: Need::Optional },
 ];
 
