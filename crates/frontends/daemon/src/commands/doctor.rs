@@ -48,6 +48,12 @@ fn findings() -> Vec<Finding> {
             "backups",
             either(machine::has_program("restic"), "restic is installed", "install the package restic"),
         ),
+        finding(
+            machine::has_program("curl"),
+            false,
+            "repairs on S3",
+            either(machine::has_program("curl"), "curl is installed", "install the package curl"),
+        ),
     ];
     out.extend(system_container_findings().into_iter().filter(|_| has("lxc")));
     if root {

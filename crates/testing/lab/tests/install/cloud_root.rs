@@ -95,7 +95,7 @@ fn install(machine: &Machine) {
         apt-get -q --simulate install $(dpkg-query --show --showformat '${Suggests}' roost | tr -d ,)
         roost doctor";
     let out = machine.command(&["sh", "-ec", script]).run().assert_code(0);
-    for found in ["nft", "lxc", "mmdebstrap", "restic"] {
+    for found in ["nft", "lxc", "mmdebstrap", "restic", "curl"] {
         assert!(out.stdout.contains(&format!("{found} is installed")), "{out}");
     }
 }
