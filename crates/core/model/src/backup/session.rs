@@ -41,6 +41,15 @@ pub struct Access {
 /// The data that a capture could not copy: the reason for each item, which is a volume or a container's own files.
 pub type Skipped = BTreeMap<String, Error>;
 
+/// What has gone wrong in a capture.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct CaptureFailures {
+    pub skipped: Skipped,
+    /// The failures of after hooks. They skip nothing, because the data has been copied by then.
+    pub after_hooks: Vec<Error>,
+}
+
 /// An operation on files or the repository, which the worker process performs.
 #[derive(Serialize, Deserialize)]
 pub enum Task {
@@ -100,7 +109,7 @@ pub enum Task {
 pub enum Order {
     /// A task that the agent forwards to the worker.
     Task(Task),
-    /// Takes a point-in-time copy of volumes and container files. Returns [`Skipped`], or null if it has copied everything.
+    /// Takes a point-in-time copy of volumes and container files. Returns [`CaptureFailures`], or null if there are none.
     Capture(Capture),
     /// Copies the server's key and certificate into the scratch directory.
     Identity,
