@@ -29,13 +29,21 @@ const RETRY_DELAY: Span = Span::seconds(900);
 pub fn next_run(spec: &Backup, status: &Status) -> Timestamp {
     match &status.run {
         None => Timestamp(0),
-        Some(Outcome { at, took, error: Some(_), .. }) => at.after(*took).after(spec.every.min(RETRY_DELAY)),
+        Some(last @ Outcome { at, took, error: Some(_), .. }) if !has_saved(last, status) => {
+            at.after(*took).after(spec.every.min(RETRY_DELAY))
+        }
         Some(last) => {
             let found = status.damage.as_ref().and_then(|damage| damage.repair_due).filter(|found| *found >= last.at);
             let scheduled = last.at.after(spec.every);
             found.map_or(scheduled, |found| found.after(RETRY_DELAY).min(scheduled))
         }
     }
+}
+
+/// Whether a run has saved a complete restore point, as one does in which only an after hook fails. Such a run is not repeated
+/// early, because the points of the repetitions would make all older ones expire within hours.
+fn has_saved(run: &Outcome, status: &Status) -> bool {
+    status.saved.is_some_and(|saved| run.at < saved && saved <= run.at.after(run.took))
 }
 
 /// Whether the newest restore point is due for a test restore (a proof).
@@ -62,6 +70,17 @@ mod tests {
             next_run(&spec, &Status { run, damage, ..Status::default() })
         };
         assert_eq!([next(10), next(30)], [Timestamp(20).after(RETRY_DELAY), Timestamp(30).after(spec.every)]);
+    }
+
+    #[test]
+    fn a_failed_run_that_has_saved_a_complete_point_is_not_repeated_early() {
+        let spec = Backup::new(Subject::Cluster, "/b".into());
+        let next = |saved| {
+            let run = Some(Outcome { at: Timestamp(10), took: Span(5), error: Some(Error::failed("no")), ..Outcome::default() });
+            next_run(&spec, &Status { run, saved: Some(Timestamp(saved)), ..Status::default() })
+        };
+        assert_eq!(next(12), Timestamp(10).after(spec.every));
+        assert_eq!([next(9), next(99)], [Timestamp(15).after(RETRY_DELAY); 2]);
     }
 
     #[test]

@@ -7,7 +7,7 @@ use model::{
     Error, InstanceId, Result,
     backup::{
         contents,
-        session::{Capture, Skipped, Task},
+        session::{Capture, CaptureFailures, Skipped, Task},
     },
     volume::anonymous::Slot,
 };
@@ -21,21 +21,22 @@ const OUTAGE_POLLS: u32 = 24;
 /// The directories of each item, by their paths in the snapshot.
 type Sources = BTreeMap<String, BTreeMap<String, PathBuf>>;
 
-/// Copies all that it can, and returns the items that it could not. Nothing of those stays in the scratch directory.
-pub(super) async fn run(session: &mut Session<'_>, capture: Capture) -> Result<Skipped> {
+/// Copies all that it can, and returns what has failed. Nothing of a skipped item stays in the scratch directory.
+pub(super) async fn run(session: &mut Session<'_>, capture: Capture) -> Result<CaptureFailures> {
     let (sources, mut skipped) = locate(session, &capture).await;
     let items: Vec<String> = sources.keys().cloned().collect();
     if let Err(error) = copy(session, capture, sources, &mut skipped).await {
-        // A failed hook or freeze concerns all data that is captured at the same moment.
+        // A failed before hook or freeze concerns all data that is captured at the same moment.
         for item in items {
             skipped.entry(item).or_insert_with(|| error.clone());
         }
     }
+    let after_hooks = Vec::from_iter(hooks::run_after(session.ctx, session.directory).await.err());
     if let Some(first) = skipped.values().next().cloned() {
         let discard = Task::Discard(skipped.keys().cloned().collect());
         session.run_task(discard).await.map_err(|error| first.detail(error.message))?;
     }
-    Ok(skipped)
+    Ok(CaptureFailures { skipped, after_hooks })
 }
 
 /// Finds the directories to copy. Also returns the items that are unavailable.
@@ -87,8 +88,7 @@ async fn copy(session: &mut Session<'_>, capture: Capture, mut sources: Sources,
         copied = copy_live(session, &capture, &sources).await;
     }
     let (has_converged, ctx) = (copied?, session.ctx);
-    let captured = capture_frozen(session, &without(ctx, capture, skipped), has_converged).await;
-    captured.and(hooks::run_after(ctx, session.directory).await)
+    capture_frozen(session, &without(ctx, capture, skipped), has_converged).await
 }
 
 /// Copies data while its writers run, and returns whether the copy has converged. A share or pool that goes down makes the worker

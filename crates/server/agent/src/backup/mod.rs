@@ -119,9 +119,10 @@ impl Session<'_> {
         match order {
             Order::Task(task) => return self.run_task(task).await,
             Order::Capture(capture) => {
-                let skipped = capture::run(self, capture).await?;
+                let failures = capture::run(self, capture).await?;
+                let has_any = !failures.skipped.is_empty() || !failures.after_hooks.is_empty();
                 // A manager of version 0.2.0 accepts only null, and so saves nothing that it would take for complete.
-                return model::json::to_value((!skipped.is_empty()).then_some(skipped)).map_err(failed);
+                return model::json::to_value(has_any.then_some(failures)).map_err(failed);
             }
             Order::Identity => {
                 let identity = Path::new(model::path::STATE_DIR).join("identity");

@@ -6,7 +6,7 @@ use api::{
     backup::{
         Point, ResticSnapshot, Subject,
         contents::{Contents, ManagerState, describe},
-        session::{INNER_MOUNTS_PATH, Order, Skipped, Task},
+        session::{CaptureFailures, INNER_MOUNTS_PATH, Order, Task},
     },
     cluster::{managers::Membership, store_key},
     collections::CollectMap as _,
@@ -35,10 +35,10 @@ struct Captured {
     /// The snapshots that the repository had before.
     earlier: Vec<ResticSnapshot>,
     contents: Contents,
-    skipped: Skipped,
+    failures: CaptureFailures,
 }
 
-/// What a run could not save.
+/// What a run could not save, and the after hooks that failed.
 #[derive(Default)]
 struct Missing {
     errors: Vec<Error>,
@@ -46,10 +46,14 @@ struct Missing {
     items: usize,
     /// A warning for each of those items, without its reason. The restore point stores them.
     warnings: Vec<String>,
+    /// The failures of after hooks. They fail the run, but leave the restore point complete.
+    hooks: Vec<String>,
 }
 
 impl Missing {
-    fn add_skipped(&mut self, server: &Name, contents: &Contents, skipped: Skipped) {
+    fn add(&mut self, server: &Name, contents: &Contents, failures: CaptureFailures) {
+        let CaptureFailures { skipped, after_hooks } = failures;
+        self.hooks.extend(after_hooks.iter().map(|error| format!("on {server}, {error}")));
         self.items += skipped.len();
         self.warnings.extend(omitted::skipped(server, contents));
         for (item, error) in skipped {
@@ -83,14 +87,15 @@ async fn save(job: &BackupContext, has_written: &mut bool) -> Result<Completion>
     let (state, warnings) =
         (state.or(records), [unreadable, inner_mounts, omitted::warnings(&cluster, subject, &parts)].concat());
     let own = parts.remove(&lead).ok_or_else(|| Error::unreachable(format!("no server of {subject} answers")))?;
-    let Captured { mut session, earlier, contents, skipped } = capture(job, &lead, &own).await?;
+    let Captured { mut session, earlier, contents, failures } = capture(job, &lead, &own).await?;
     let has_more = *subject == Subject::Cluster || !parts.is_empty() || contents.has_data();
-    if let Some(error) = skipped.values().next().filter(|_| !has_more) {
-        return Err(Error { message: format!("on {lead}: {error}"), ..error.clone() });
+    if let Some(error) = failures.skipped.values().next().filter(|_| !has_more) {
+        let details = error.details.iter().cloned().chain(failures.after_hooks.iter().map(ToString::to_string)).collect();
+        return Err(Error { message: format!("on {lead}: {error}"), details, ..error.clone() });
     }
     let (images, errors) = export_images(&mut session, images).await;
-    let mut missing = Missing { items: errors.len(), errors, warnings: Vec::new() };
-    missing.add_skipped(&lead, &contents, skipped);
+    let mut missing = Missing { items: errors.len(), errors, ..Missing::default() };
+    missing.add(&lead, &contents, failures);
     save_other_servers(job, parts.into_iter().collect(), &tags, &mut missing).await;
     // Count each missing item as a missing part, so that every release sees that the restore point is incomplete.
     tags.push(Point::closing_tag(servers.len() + missing.items));
@@ -105,10 +110,14 @@ async fn save(job: &BackupContext, has_written: &mut bool) -> Result<Completion>
     job.backups.last_listing.set(job, listed);
     session.close().await;
     if !point.complete || !missing.errors.is_empty() {
-        return Err(incomplete_error(&id, missing.errors, warnings));
+        return Err(incomplete_error(&id, missing.errors, [missing.hooks, warnings].concat()));
     }
     job.update_status(|status| (status.saved, status.size, status.server) = (Some(time), Some(point.size), Some(lead.clone())))
         .await?;
+    if let Some((first, others)) = missing.hooks.split_first() {
+        let details = omitted::truncate([others.to_vec(), warnings].concat());
+        return Err(Error { details, ..Error::failed(format!("restore point {id} is complete, but {first}")) });
+    }
     Ok(Completion { summary: format!("saved {subject} as {id} ({})", point.size), warnings })
 }
 
@@ -208,20 +217,22 @@ async fn capture(job: &BackupContext, server: &Name, part: &Part) -> Result<Capt
     if job.spec.to.starts_with(api::resource::Backup::LOCAL_PREFIX) && job.status().server.as_ref() != Some(server) {
         session.quick_task::<()>(Task::Create).await?;
     }
-    let (earlier, mut skipped) = (session.list().await?, Skipped::new());
+    let (earlier, mut failures) = (session.list().await?, CaptureFailures::default());
     for capture in &part.captures {
         let names: Vec<_> =
             capture.writers.iter().filter(|one| one.files).map(|one| &one.name).chain(&capture.volumes).cloned().collect();
         session.set_activity(&format!("copying {}", names.join(", ")));
-        let failed: Option<Skipped> = session.order(Order::Capture(capture.clone())).await?;
-        skipped.extend(failed.unwrap_or_default());
+        let failed: Option<CaptureFailures> = session.order(Order::Capture(capture.clone())).await?;
+        let CaptureFailures { skipped, after_hooks } = failed.unwrap_or_default();
+        failures.skipped.extend(skipped);
+        failures.after_hooks.extend(after_hooks);
     }
     if job.spec.subject == Subject::Cluster {
         session.order::<()>(Order::Identity).await?;
     }
     let mut contents = part.contents.clone();
-    skipped.keys().for_each(|item| contents.skip(item));
-    Ok(Captured { session, earlier, contents, skipped })
+    failures.skipped.keys().for_each(|item| contents.skip(item));
+    Ok(Captured { session, earlier, contents, failures })
 }
 
 async fn export_images(session: &mut Session, images: BTreeSet<String>) -> (BTreeSet<String>, Vec<Error>) {
@@ -242,18 +253,18 @@ async fn save_other_servers(job: &BackupContext, parts: Vec<(Name, Part)>, tags:
         let saved = join_all(some.iter().map(|(server, part)| save_server(job, server, part, tags.to_vec()))).await;
         for ((server, _), result) in some.iter().zip(saved) {
             match result {
-                Ok((contents, skipped)) => missing.add_skipped(server, &contents, skipped),
+                Ok((contents, failures)) => missing.add(server, &contents, failures),
                 Err(error) => missing.errors.push(error),
             }
         }
     }
 }
 
-async fn save_server(job: &BackupContext, server: &Name, part: &Part, tags: Vec<String>) -> Result<(Contents, Skipped)> {
-    let Captured { mut session, contents, skipped, .. } = capture(job, server, part).await?;
+async fn save_server(job: &BackupContext, server: &Name, part: &Part, tags: Vec<String>) -> Result<(Contents, CaptureFailures)> {
+    let Captured { mut session, contents, failures, .. } = capture(job, server, part).await?;
     let damaged = job.damage().snapshots;
     let task = Task::Save { host: server.to_string(), tags, contents: Box::new(contents.clone()), state: None, damaged };
     session.task::<String>(task).await?;
     session.close().await;
-    Ok((contents, skipped))
+    Ok((contents, failures))
 }

@@ -27,6 +27,7 @@ fn a_container_is_saved_at_one_moment_and_checked_in_a_copy() {
     assert!(ok(lab, &format!("backup add app --to {}", repository(lab))).stderr.contains("checked app"));
     crate::fails(lab, "rename app other", 4, "backup app saves app");
     check_hooks(lab);
+    check_failed_after_hook(lab);
     check_proofs(lab);
     check_restores(lab);
     assert_no_leftovers(lab, "s1");
@@ -51,6 +52,13 @@ fn check_hooks(lab: &Lab) {
         });
     }
     assert_eq!(restore_points(lab, "app").len(), 1);
+}
+
+fn check_failed_after_hook(lab: &Lab) {
+    lab.ok(&["backup", "set", "app", "--before", "touch /data/locked", "--after", "rm -f /data/locked; exit 9"]);
+    fails(lab, "backup run app", 1, "is complete, but on s1, the after hook of app failed");
+    assert_eq!(restore_points(lab, "app").iter().map(|point| point.complete).collect::<Vec<_>>(), [true, true]);
+    lab.ok(&["backup", "set", "app", "--after", "rm -f /data/locked"]);
 }
 
 fn check_proofs(lab: &Lab) {
