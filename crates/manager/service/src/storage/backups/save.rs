@@ -1,12 +1,13 @@
 //! Runs a backup, which creates a restore point.
 
 use super::{BackupContext, Backups, Completion, damage, definitions, lineage, locks, session::Session};
+use crate::storage::volumes::share_mounts;
 use api::{
     ClusterState, Error, Name, Result,
     backup::{
         Point, ResticSnapshot, Subject,
         contents::{Contents, ManagerState, describe},
-        session::{CaptureFailures, INNER_MOUNTS_PATH, Order, Task},
+        session::{CaptureFailures, Order, Task},
     },
     cluster::{managers::Membership, store_key},
     collections::CollectMap as _,
@@ -19,15 +20,10 @@ use plan::backup::{
     contents::{self, Part},
     omitted,
 };
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum number of servers that write to the repository at the same time.
 const MAX_PARALLEL_SERVERS: usize = 4;
-/// How long a share's server may take to list the mounts inside the share.
-const INNER_MOUNTS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// One server's part of a run, copied into a session's scratch directory.
 struct Captured {
@@ -127,7 +123,7 @@ async fn inner_mount_warnings(job: &BackupContext, cluster: &ClusterState, parts
     let mut all = Vec::new();
     for (name, share) in omitted::shares(cluster, &volumes) {
         let (server, path) = (&share.server, &share.path);
-        let Some(points) = inner_mounts(job, server, path).await else {
+        let Some(points) = share_mounts::list(&job.backups.agents, cluster, share).await else {
             all.push(format!(
                 "{server} does not say whether other file systems are mounted in share {name}, which are not saved"
             ));
@@ -140,11 +136,6 @@ async fn inner_mount_warnings(job: &BackupContext, cluster: &ClusterState, parts
         }
     }
     omitted::truncate(all)
-}
-
-async fn inner_mounts(job: &BackupContext, server: &Name, directory: &str) -> Option<Vec<String>> {
-    let agent = job.backups.agents.of(&job.cluster_state(), server).ok()?;
-    tokio::time::timeout(INNER_MOUNTS_TIMEOUT, agent.post(INNER_MOUNTS_PATH, &directory)).await.ok()?.ok()
 }
 
 /// Returns the cluster state, or an error if the object to back up is being moved. Its data would then be on two servers and

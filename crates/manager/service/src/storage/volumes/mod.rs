@@ -8,6 +8,7 @@ pub mod failover;
 mod import;
 mod moving;
 mod records;
+pub(crate) mod share_mounts;
 pub mod shared_storage;
 mod show;
 mod slot_growth;

@@ -1,7 +1,7 @@
 //! Creates and changes shares and pools. The servers are checked before anything is stored, so a missing package or a wrong path
 //! leaves nothing behind.
 
-use super::{records::volume_key, volume_ref};
+use super::{records::volume_key, share_mounts, volume_ref};
 use crate::infrastructure::agents::{self, Agents};
 use admit::{Actor, container::check_server_alive, references::no_resource};
 use api::{
@@ -60,8 +60,10 @@ impl SharedStorage {
         if !dry_run {
             self.check_servers(&state, &record, true).await?;
         }
+        let mut warnings = Vec::new();
         if let (Spec::Share(share), Some(export), 1) = (&mut record.spec, found.into_iter().next(), record.generation) {
             share.export = export;
+            warnings = share_mounts::warnings(&self.agents, &state, &record.name, share).await;
         }
         let changed = self.cluster.transact(actor, dry_run, |txn| {
             let (name, now) = (&record.name, txn.state());
@@ -73,6 +75,9 @@ impl SharedStorage {
             plan::storage::shared::admit(&now, next(&now)?)?;
             if let Some(removal) = Removal::of(&now, &record) {
                 txn.note(format!("remove {} from pool {name}, and leave its files there", removal.part()));
+            }
+            for warning in &warnings {
+                txn.warn(warning.as_str());
             }
             stage_record(txn, &record)
         });

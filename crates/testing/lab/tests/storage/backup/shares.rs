@@ -1,7 +1,6 @@
 //! Tests what the backup of a share says about the file systems that are mounted inside it.
 
 use super::{assert_prints, file, repository, sh};
-use crate::ok;
 use lab::Lab;
 
 #[test]
@@ -10,7 +9,7 @@ fn a_backup_names_the_file_systems_that_a_share_does_not_export() {
     let (to, media) = (repository(lab), file(lab, "media"));
     let warning = |inner: &str| format!("the file system at s1:{media}/{inner} is not saved");
     sh(lab, "s1", "mkdir -p media/photos 'media/old films'; echo top > media/index; mount -t tmpfs inner media/photos");
-    ok(lab, &format!("share add media s1 {media}"));
+    assert_prints(lab, &format!("share add media s1 {media}"), &[&format!("not export the file system at s1:{media}/photos")]);
     assert_prints(lab, &format!("backup add volume/media --to {to}"), &[&warning("photos"), "proved"]);
     assert_prints(lab, "backup list", &[&warning("photos")]);
 
