@@ -138,7 +138,7 @@ async fn preview(cx: &Context, action: &Action, change: &Change) -> Result<Vec<B
 fn sign(action: &Action) -> char {
     match action.id.rsplit('-').next() {
         Some("add" | "install" | "grant") => '+',
-        Some("delete" | "prune" | "revoke") => '-',
+        Some("delete" | "forget" | "prune" | "revoke") => '-',
         _ => '~',
     }
 }

@@ -1,6 +1,6 @@
-//! The actions that create, run, restore and delete backups.
+//! The actions that create, run, restore and delete backups, and that maintain their repositories.
 
-use api::backup::{Location, Subject};
+use api::backup::{BackupForget, BackupRepair, BucketLookup, Location, Subject};
 use api::resource::{Backup, Secret};
 use api::{Error, Result};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -58,6 +58,33 @@ pub static REPLACE: Action = Action {
     plan: |cx| ready(restore(cx, true)),
 };
 
+pub static PRUNE: Action = Action {
+    id: "backup-prune",
+    label: "Prune",
+    route: "POST /v1/backups/x/prune",
+    is_dangerous: true,
+    prompt: |cx| ready(ask_prune(cx)),
+    plan: |cx| ready(start(cx, "prune")),
+};
+
+pub static FORGET: Action = Action {
+    id: "backup-forget",
+    label: "Remove",
+    route: "POST /v1/backups/x/forget",
+    is_dangerous: true,
+    prompt: |cx| ready(ask_forget(cx)),
+    plan: |cx| ready(forget(cx)),
+};
+
+pub static REPAIR: Action = Action {
+    id: "backup-repair",
+    label: "Repair",
+    route: "POST /v1/backups/x/repair",
+    is_dangerous: false,
+    prompt: |cx| ready(ask_repair(cx)),
+    plan: |cx| ready(repair(cx)),
+};
+
 pub static DELETE: Action = Action {
     id: "backup-delete",
     label: "Delete",
@@ -88,7 +115,45 @@ fn delete(cx: &Context) -> Result<Change> {
     Ok(Change { next: Some(cx.href("/backups", &[])), ..Change::new("DELETE", path(name, ""), &["backup", "delete", name]) })
 }
 
+fn ask_prune(cx: &Context) -> Result<Prompt> {
+    let explanation =
+        "Removes the expired restore points and unused data for good. This also works in a repository that is full.";
+    Ok(Prompt { confirmation: Some(cx.value("name").to_owned()), ..ask(cx, "Prune", explanation)? })
+}
+
+fn ask_forget(cx: &Context) -> Result<Prompt> {
+    let fields = vec![
+        line("point", "Restore points").value(cx.value("point")).help("Separate several with spaces.").required(),
+        Field::new("force", "Also remove protected points", Input::Check)
+            .help("Those that are held, the last proven or complete one, and those of other backups."),
+    ];
+    let asked = ask(cx, "Remove restore points of", "The points, and the data that only they need, do not go to the trash.")?;
+    Ok(Prompt { fields, confirmation: Some(cx.value("name").to_owned()), ..asked })
+}
+
+fn forget(cx: &Context) -> Result<Change> {
+    let (mut change, force) = (start(cx, "forget")?, cx.flag("force"));
+    let points: Vec<String> = cx.required("point")?.split_whitespace().map(str::to_owned).collect();
+    change.command.extend(points.iter().cloned().chain(force.then(|| "--force".to_owned())));
+    Ok(Change { body: json!(BackupForget { points, force }), ..change })
+}
+
+fn ask_repair(cx: &Context) -> Result<Prompt> {
+    let unlock = Field::new("unlock", "First remove all locks", Input::Check)
+        .help("This can damage the repository if another machine still uses it.");
+    let explanation = "Reads the whole repository, and takes corrupt files out of use. The next run saves their data again.";
+    Ok(Prompt { fields: vec![unlock], ..ask(cx, "Repair", explanation)? })
+}
+
+fn repair(cx: &Context) -> Result<Change> {
+    let (mut change, unlock) = (start(cx, "repair")?, cx.flag("unlock"));
+    change.command.extend(unlock.then(|| "--unlock".to_owned()));
+    Ok(Change { body: json!(BackupRepair { unlock }), ..change })
+}
+
 fn ask_add(cx: &Context) -> Prompt {
+    let styles = [("", "automatic"), ("dns", "bucket.host"), ("path", "host/bucket")];
+    let styles = Input::Choice(styles.map(|(value, label)| (value.to_owned(), label.to_owned())).into());
     let fields = vec![
         line("subject", "What to save")
             .value(cx.value("subject"))
@@ -104,6 +169,8 @@ fn ask_add(cx: &Context) -> Prompt {
         Field::new("keep", "Restore points to keep", Input::Number).value("7"),
         Field::new("credentials", "Credentials", Input::Lines).help("For SFTP, a private key. For S3, a credentials file."),
         Field::new("known-hosts", "Known hosts", Input::Lines).help("For SFTP, the host's lines of a known_hosts file."),
+        line("s3-region", "S3 region").help("Such as eu-west-1. Default: the one that the server names."),
+        Field::new("s3-lookup", "S3 look-up style", styles).help("How requests name the bucket."),
     ];
     Prompt { fields, ..prompt("Create a backup".to_owned(), PURPOSE, cx.href("/backups", &[])) }
 }
@@ -120,6 +187,8 @@ fn add(cx: &Context) -> Result<Change> {
     if let Some(keep) = option(cx, &mut change, "keep") {
         spec.keep = keep.parse().map_err(|_| Error::usage("the number of restore points must be a whole number"))?;
     }
+    let (region, lookup) = (option(cx, &mut change, "s3-region"), option(cx, &mut change, "s3-lookup"));
+    add_s3_settings(&mut spec, region, lookup)?;
     let passphrase = cx.required("passphrase")?.trim();
     if passphrase != cx.value("repeated").trim() {
         return Err(Error::usage("the two passphrases differ: type both again"));
@@ -129,6 +198,15 @@ fn add(cx: &Context) -> Result<Change> {
     change.command.extend(flags.into_iter().map(str::to_owned));
     let next = Some(cx.href("/backup", &[("name", name.as_str())]));
     Ok(Change { path: path(&name, "?generation=0"), body: json!(spec), next, ..change })
+}
+
+fn add_s3_settings(spec: &mut Backup, region: Option<&str>, lookup: Option<&str>) -> Result<()> {
+    if region.or(lookup).is_some() && Location::parse(&spec.to)? != Location::S3 {
+        return Err(Error::usage("a region and a look-up style need an S3 repository"));
+    }
+    spec.s3_region = region.map(str::to_owned);
+    spec.s3_lookup = lookup.map(str::parse::<BucketLookup>).transpose()?;
+    Ok(())
 }
 
 fn secret(text: &str) -> Secret {
@@ -203,6 +281,17 @@ mod tests {
         let flags = add_credentials(&mut spec, "one\ntwo\n", " ").unwrap();
         assert_eq!(flags, ["--passphrase-file", "passphrase.txt", "--ssh-key", "ssh_key"]);
         assert_eq!(spec.credentials.unwrap().value, secret("one\ntwo").value);
+    }
+
+    #[test]
+    fn only_a_bucket_takes_a_region_and_a_look_up_style() {
+        let mut spec = Backup::new(Subject::Cluster, "s3:https://host/bucket".to_owned());
+        assert!(add_s3_settings(&mut spec, None, Some("other")).is_err());
+        add_s3_settings(&mut spec, Some("eu-west-1"), Some("dns")).unwrap();
+        assert_eq!((spec.s3_region.as_deref(), spec.s3_lookup), (Some("eu-west-1"), Some(BucketLookup::Dns)));
+        let mut spec = Backup::new(Subject::Cluster, "/saved".to_owned());
+        assert!(add_s3_settings(&mut spec, Some("eu-west-1"), None).is_err());
+        assert!(add_s3_settings(&mut spec, None, None).is_ok());
     }
 
     #[test]

@@ -4,7 +4,7 @@ use api::backup::{BackupView, Point, STATUS, Status};
 use api::{Error, Result, Timestamp};
 use web::{Block, Notice, Page, Table, Text, Tone};
 
-use super::backup_actions::{ADD, DELETE, PROVE, PURPOSE, REPLACE, RESTORE, RUN, path};
+use super::backup_actions::{ADD, DELETE, FORGET, PROVE, PRUNE, PURPOSE, REPAIR, REPLACE, RESTORE, RUN, path};
 use crate::context::{Context, search_field};
 use crate::screens::parts::{buttons, detail_page, facts, failure, link_button, named_link, note, notice, table_or, tabs, time};
 
@@ -53,7 +53,7 @@ pub async fn show(cx: &Context) -> Result<Page> {
         views.into_iter().find(|view| view.name.as_str() == name).ok_or_else(|| Error::not_found(format!("no backup {name}")))?;
     let ((tone, word), mut page) = (state(&view), detail_page(cx, name, "Backups", "/backups"));
     page.status = Some((tone, word.to_owned()));
-    page.buttons = buttons(cx, &[&RUN, &PROVE, &RESTORE, &REPLACE, &DELETE], &[("name", name)]);
+    page.buttons = buttons(cx, &[&RUN, &PROVE, &RESTORE, &REPLACE, &PRUNE, &REPAIR, &DELETE], &[("name", name)]);
     if cx.may("GET /v1/backups/x/points") {
         page.tabs = tabs(cx, "points", "Restore points");
     }
@@ -107,9 +107,13 @@ fn notices(cx: &Context, view: &BackupView) -> Vec<Block> {
 
 fn outcomes(status: &Status) -> Vec<Block> {
     let mut rows = Vec::new();
-    for (work, outcome) in
-        [("Run", &status.run), ("Test restore", &status.proof), ("Expiry", &status.expiry), ("Restore", &status.restore)]
-    {
+    for (work, outcome) in [
+        ("Run", &status.run),
+        ("Test restore", &status.proof),
+        ("Expiry", &status.expiry),
+        ("Restore", &status.restore),
+        ("Repair", &status.repair),
+    ] {
         let Some(outcome) = outcome else { continue };
         let (result, text) = match &outcome.error {
             Some(error) => (Text::status(Tone::Bad, "failed"), Some(&error.message)),
@@ -132,7 +136,7 @@ fn points(cx: &Context, all: &[Point]) -> Table {
             (true, true) => Text::status(Tone::Good, "held"),
             (true, false) => Text::status(Tone::Good, "complete"),
         };
-        let actions = buttons(cx, &[&RESTORE, &REPLACE], &[("name", cx.value("name")), ("point", point.id.as_str())]);
+        let actions = buttons(cx, &[&RESTORE, &REPLACE, &FORGET], &[("name", cx.value("name")), ("point", point.id.as_str())]);
         vec![
             Text::code(&point.id),
             state,

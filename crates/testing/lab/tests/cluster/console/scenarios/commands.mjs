@@ -30,6 +30,9 @@ const CASES = {
   "server-uncordon?name=s2": {},
   "backup-run?name=uploads": {},
   "backup-prove?name=uploads": {},
+  "backup-prune?name=uploads": {},
+  "backup-forget?name=uploads&point=POINT": { force: true },
+  "backup-repair?name=uploads": { unlock: true },
   "backup-delete?name=uploads": {},
   "volume-restore?name=uploads&server=s1&snapshot=before-upgrade": {},
   "volume-delete?name=uploads&server=s1&snapshot=before-upgrade": {},
@@ -239,6 +242,7 @@ for (const line of [
 writeFileSync("content.txt", CONTENT);
 const [{ id: silence }] = await json("alert silences"), token = (await json("token list")).find(({ api }) => api).id;
 const drafts = (await json("trash list")).find(({ name }) => name === "drafts").id;
+const [{ id: point }] = await json("backup points uploads");
 const rollout = (await json("operation list")).find(({ target, state }) => target.name === "slow" && state === "running").id;
 await scenario(async (tab) => {
   await tab.signIn();
@@ -247,7 +251,7 @@ await scenario(async (tab) => {
     if (prepare) await roost(prepare);
     try {
       const before = await changes();
-      await tab.open(`/do/${action.replace("ROLLOUT", rollout).replace("TOKEN", token).replace("DRAFTS", drafts)}`);
+      await tab.open(`/do/${action.replace("ROLLOUT", rollout).replace("TOKEN", token).replace("DRAFTS", drafts).replace("POINT", point)}`);
       await tab.fill(CASES[action]);
       await compare(tab).finally(async () => assert.deepEqual(await changes(), before));
     } finally {

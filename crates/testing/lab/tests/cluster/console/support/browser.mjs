@@ -113,7 +113,7 @@ class Tab {
   async fill(fields, prefix = "field") {
     for (const [name, value] of Object.entries(fields)) {
       await this.page.$eval(`#${prefix}-${name}`, (field, value) => {
-        field.value = value;
+        field[typeof value === "boolean" ? "checked" : "value"] = value;
         field.dispatchEvent(new Event("input", { bubbles: true }));
       }, value);
     }
