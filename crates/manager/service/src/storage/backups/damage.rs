@@ -16,9 +16,9 @@ impl BackupContext {
         let all = self.backups.in_scope(&cached.state, ProjectScope::All);
         let sharing = all.iter().filter(|other| other.spec.to.trim_end_matches('/') == self.spec.to.trim_end_matches('/'));
         // Each server may have its own directory of this name, and a check of one says nothing about another.
-        let (is_directory, server) =
-            (matches!(Location::parse(&self.spec.to), Ok(Location::Directory(_))), self.status_in(&cached).server);
-        let statuses = sharing.map(|other| other.status_in(&cached)).filter(|status| !is_directory || status.server == server);
+        let is_directory = matches!(Location::parse(&self.spec.to), Ok(Location::Directory(_)));
+        let server = self.status_in(&cached).server.filter(|_| is_directory);
+        let statuses = sharing.map(|other| other.status_in(&cached)).filter(|status| server.is_none() || status.server == server);
         statuses.filter_map(|status| status.damage).max_by_key(|damage| damage.updated).unwrap_or_default()
     }
 
