@@ -36,7 +36,7 @@ pub struct TrashEntry {
     pub kind: TrashKind,
     /// The name that the data had.
     pub name: String,
-    /// The server that has the data. Absent for a volume in a share or pool.
+    /// The server that has the data. Absent for a pool, and for a volume in a share or pool.
     pub server: Option<Name>,
     /// The name of the entry's project, if that has been deleted. Only administrators see such entries.
     pub deleted_project: Option<String>,
@@ -166,14 +166,29 @@ pub struct Definition {
     /// The size limit of a volume that had no record.
     pub size: Option<Bytes>,
     pub container: Option<Arc<ContainerSpec>>,
-    /// The labels of the volume or container.
+    /// The labels of the volume, container or pool.
     pub labels: BTreeMap<String, String>,
-    /// The annotations of the volume or container.
+    /// The annotations of the volume, container or pool.
     pub annotations: BTreeMap<String, String>,
     pub passwords: Passwords,
     /// The name of the image that last wrote the volume, if Roost built it from packages.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub image: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pool: Option<Box<DeletedPool>>,
+}
+
+/// What the store needs to run a deleted pool again on the files of its parts.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeletedPool {
+    /// The pool's last version. The markers in its directories name its creation time, its ports and its master.
+    pub record: Record,
+    /// The volumes that were deleted with the pool. They have no passwords, which stay under [`DefinitionKey::Volume`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub volumes: Vec<Definition>,
+    /// The ids of the entries whose data is in the pool. They are hidden, and do not expire, while the pool is in the trash.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub entries: BTreeSet<String>,
 }
 
 /// The objects with the generated passwords that open a piece of data.

@@ -49,9 +49,12 @@ pub enum TrashKind {
     Replaced,
     /// The dump of one database that was deleted from a database instance.
     Dump,
+    /// The records of a pool and its volumes. The files stay in the pool's directories, also after the entry is gone.
+    Pool,
 }
 
 impl TrashKind {
+    /// The kinds that a server keeps. Only the store has the entry of a pool.
     pub const ALL: [Self; 6] = [Self::Volume, Self::Copy, Self::Container, Self::Instance, Self::Replaced, Self::Dump];
 
     pub const fn as_str(self) -> &'static str {
@@ -62,6 +65,7 @@ impl TrashKind {
             Self::Instance => "instance",
             Self::Replaced => "replaced",
             Self::Dump => "dump",
+            Self::Pool => "pool",
         }
     }
 }
