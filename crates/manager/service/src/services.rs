@@ -291,8 +291,13 @@ impl Services {
     }
 
     pub fn trash(&self) -> Trash {
-        let Self { cluster, agents, volumes, databases, .. } = self;
-        Trash { cluster: cluster.clone(), agents: agents.clone(), volumes: volumes.clone(), databases: databases.clone() }
+        Trash {
+            cluster: self.cluster.clone(),
+            agents: self.agents.clone(),
+            volumes: self.volumes.clone(),
+            databases: self.databases.clone(),
+            shared_storage: self.shared_storage.clone(),
+        }
     }
 
     pub fn registry(&self) -> Registry {

@@ -86,7 +86,7 @@ pub enum Command {
         #[arg(long, value_name = "SERVER")]
         i_have_stopped: Option<Name>,
     },
-    /// Stop and delete pools, but keep the files in their directories
+    /// Stop pools and move them to the trash; the files stay in their directories
     ///
     /// Example: roost pool delete tank
     #[command(visible_alias = "rm")]

@@ -36,7 +36,7 @@ pub enum TrashCommand {
     Settings(SettingsArgs),
 }
 
-/// Restore deleted volumes, databases, containers or files
+/// Restore deleted volumes, databases, containers, pools or files
 ///
 /// Example: roost trash restore uploads
 ///

@@ -3,6 +3,7 @@
 use super::{
     data_images::{self, last_image, may_exist},
     inventory::{database_name, recorded_owner, volume_names},
+    shared::{self, deleted_pools},
     volume::mounting,
 };
 use api::{
@@ -14,10 +15,10 @@ use api::{
     plan::Owner,
     primitives::name::database_volume,
     project::{ProjectId, ProjectScope},
-    resource::Kind,
+    resource::{Kind, Record},
     spec::ContainerSpec,
     stack::generated::GENERATE,
-    trash::{ClusterPolicy, Definition, DefinitionKey, Passwords},
+    trash::{ClusterPolicy, Definition, DefinitionKey, DeletedPool, Passwords},
     volume::{Volume, anonymous::Slot, shared_health::Space, shared_storage::MountState},
 };
 use std::{cmp::Reverse, collections::BTreeSet, sync::Arc};
@@ -49,10 +50,10 @@ pub fn new_definition(state: &ClusterState, name: &str, now: Timestamp) -> Defin
     Definition { name: name.to_owned(), project, written: now, ..Definition::default() }
 }
 
-fn with_metadata(state: &ClusterState, object: &ObjectRef, server: &Name, now: Timestamp) -> Definition {
+fn with_metadata(state: &ClusterState, object: &ObjectRef, server: Option<&Name>, now: Timestamp) -> Definition {
     let metadata = state.metadata.get(&object.path()).map(|own| (own.labels.clone(), own.annotations.clone()));
     let (labels, annotations) = metadata.unwrap_or_default();
-    Definition { server: Some(server.clone()), labels, annotations, ..new_definition(state, &object.name, now) }
+    Definition { server: server.cloned(), labels, annotations, ..new_definition(state, &object.name, now) }
 }
 
 /// Returns the definition of a volume that is about to be deleted on `server`.
@@ -62,7 +63,7 @@ pub fn volume_definition(state: &ClusterState, name: &str, server: &Name, now: T
         size: crate::quota::slot_volume_size(state, name),
         passwords: passwords_of(state, name),
         image: last_image(state, name).map(str::to_owned),
-        ..with_metadata(state, &ObjectRef::new(ObjectKind::Volume, name), server, now)
+        ..with_metadata(state, &ObjectRef::new(ObjectKind::Volume, name), Some(server), now)
     }
 }
 
@@ -76,7 +77,25 @@ pub fn restored_definition(state: &ClusterState, name: &str, image: Option<&str>
 pub fn container_definition(state: &ClusterState, spec: &Arc<ContainerSpec>, server: &Name, now: Timestamp) -> Definition {
     let (object, mut passwords) = (ObjectRef::new(ObjectKind::Container, &spec.name), Passwords::default());
     add_stack(&mut passwords, state, &object);
-    Definition { container: Some(Arc::clone(spec)), passwords, ..with_metadata(state, &object, server, now) }
+    Definition { container: Some(Arc::clone(spec)), passwords, ..with_metadata(state, &object, Some(server), now) }
+}
+
+/// Returns the definition of a pool that is about to be deleted with its volumes.
+pub fn pool_definition(state: &ClusterState, record: &Record, now: Timestamp) -> Definition {
+    let name = &record.name;
+    let volumes = shared::volumes(state, name).map(|volume| Definition {
+        volume: Some(Arc::new(volume.clone())),
+        ..with_metadata(state, &ObjectRef::new(ObjectKind::Volume, &volume.name), None, now)
+    });
+    let inside = shared_entries(state).into_iter().filter(|(_, _, volume)| volume.storage.source.as_ref() == Some(name));
+    let entries = inside.map(|(id, ..)| id.to_owned()).collect();
+    let pool = DeletedPool { record: record.without_history(), volumes: volumes.collect(), entries };
+    Definition { pool: Some(Box::new(pool)), ..with_metadata(state, &ObjectRef::new(Kind::Pool, name), None, now) }
+}
+
+/// Returns the ids of the entries whose data is in a pool that is itself in the trash.
+fn entries_in_deleted_pools(state: &ClusterState) -> BTreeSet<&str> {
+    deleted_pools(state).flat_map(|(_, _, pool)| &pool.entries).map(String::as_str).collect()
 }
 
 /// Returns the generated passwords that open a volume: those of the objects that exist, and those that were kept for it.
@@ -162,11 +181,13 @@ pub fn kept_passwords(state: &ClusterState, project: ProjectId) -> impl Iterator
 
 /// Returns the entries in shares and pools with their ids, oldest first. No server lists them.
 pub fn shared_entries(state: &ClusterState) -> Vec<(&str, &Arc<Definition>, &Volume)> {
-    let mut all = Vec::new();
+    let (mut all, hidden) = (Vec::new(), entries_in_deleted_pools(state));
     for (key, one) in &state.trash {
         // The volume's record outlasts a deletion that has failed.
         let is_deleted = |volume: &&Volume| state.volumes.get(&volume.name).is_none_or(|now| now.created != volume.created);
-        if let Some(DefinitionKey::Entry(id)) = DefinitionKey::parse(key) {
+        if let Some(DefinitionKey::Entry(id)) = DefinitionKey::parse(key)
+            && !hidden.contains(id)
+        {
             all.extend(
                 one.volume
                     .as_deref()
@@ -204,10 +225,15 @@ pub fn expired_shared_entries(state: &ClusterState, now: Timestamp) -> BTreeSet<
 
 /// Returns the store keys of the definitions that no data needs any longer.
 pub fn expired_definitions(state: &ClusterState, now: Timestamp) -> BTreeSet<&String> {
+    let (retention, hidden) = (state.trash_policy.settings.retention, entries_in_deleted_pools(state));
+    let in_pools = BTreeSet::from_iter(deleted_pools(state).flat_map(|(_, _, pool)| &pool.volumes).map(|one| one.name.as_str()));
     let is_expired = |key: &str, one: &Definition| match DefinitionKey::parse(key) {
+        Some(DefinitionKey::Volume(name)) if in_pools.contains(name) => false,
+        Some(DefinitionKey::Entry(id)) if hidden.contains(id) => false,
         Some(DefinitionKey::Volume(name)) => one.written.after(MISSING_VOLUME_GRACE) <= now && !may_exist(state, name),
         _ if one.volume.as_ref().is_some_and(|volume| has_source(state, volume)) => false,
-        _ => one.written.after(state.trash_policy.settings.retention).after(EXPIRY_MARGIN) <= now,
+        _ if one.pool.is_some() => one.written.after(retention) <= now,
+        _ => one.written.after(retention).after(EXPIRY_MARGIN) <= now,
     };
     let mut containers = Vec::from_iter(state.trash.iter().filter(|(_, one)| one.container.is_some()));
     containers.order_by_key(|(_, one)| Reverse(one.written));
@@ -224,4 +250,45 @@ pub fn settled_policy(state: &ClusterState) -> ClusterPolicy {
         !ids.is_empty() && state.servers.contains_key(server)
     });
     policy
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::shared::testing::{cluster, name};
+    use api::{trash::DEFAULT_RETENTION, volume::Storage};
+    use serde_json::json;
+
+    const EARLIER: &str = "aaaaaaaaaaaa";
+
+    #[test]
+    fn a_pool_keeps_the_entries_and_passwords_of_its_volumes_until_it_expires() {
+        let (mut state, record) = cluster("moosefs", [json!({}), json!({}), json!({})]);
+        let volume = |own: &str| {
+            let storage = Storage { source: Some(name("tank")), ..Storage::default() };
+            Arc::new(Volume { name: own.to_owned(), storage, ..Volume::default() })
+        };
+        state.volumes.insert("data".to_owned(), volume("data"));
+        state.trash.insert(DefinitionKey::Volume("data").key(), Arc::default());
+        let earlier = Definition { volume: Some(volume("old")), ..Definition::default() };
+        state.trash.insert(DefinitionKey::Entry(EARLIER).key(), Arc::new(earlier));
+
+        let (key, now) = (DefinitionKey::Entry("bbbbbbbbbbbb").key(), Timestamp(0).after(MISSING_VOLUME_GRACE));
+        let definition = pool_definition(&state, &record, now);
+        let pool = definition.pool.clone().unwrap();
+        assert_eq!(Vec::from_iter(pool.volumes.iter().map(|one| one.volume.clone())), [Some(volume("data"))]);
+        assert_eq!((&pool.record, Vec::from_iter(pool.entries.clone())), (&record, vec![EARLIER.to_owned()]));
+        state.trash.insert(key.clone(), Arc::new(definition));
+        state.volumes.clear();
+        // Another pool of the same name does not have the entry's data.
+        assert!(shared_entries(&state).is_empty());
+
+        state.records.remove(Kind::Pool, &record.name);
+        assert!(expired_definitions(&state, now).is_empty());
+        assert_eq!(expired_definitions(&state, now.after(DEFAULT_RETENTION)), BTreeSet::from([&key]));
+        state.trash.remove(&key);
+        assert_eq!(expired_definitions(&state, now).len(), 2);
+        state.records.insert(Arc::new(record));
+        assert_eq!(shared_entries(&state)[0].0, EARLIER);
+    }
 }

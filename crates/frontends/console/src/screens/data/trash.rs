@@ -10,6 +10,7 @@ use crate::context::{Context, search_field};
 use crate::screens::parts::{buttons, line, note, notice, option, optional, prompt, ready, server_link, table_or, time};
 
 const FINAL: &str = "The data is deleted permanently. This cannot be undone.";
+const FINAL_FOR_POOL: &str = "The files stay in the pool's directories, but Roost can never use them again.";
 
 pub static RESTORE: Action = Action {
     id: "trash-restore",
@@ -90,6 +91,7 @@ async fn restore_form(cx: &Context) -> Result<Prompt> {
             vec![name, path.help("Copies only this directory, to a volume with the new name.")],
         ),
         TrashKind::Copy => ("This is a second server's copy of a volume. It may lack the last writes.", vec![name]),
+        TrashKind::Pool => ("The pool starts again on the files in its directories, with its volumes.", Vec::new()),
         TrashKind::Volume | TrashKind::Replaced | TrashKind::Dump => {
             ("The data returns as it was when it was removed.", vec![name])
         }
@@ -98,8 +100,9 @@ async fn restore_form(cx: &Context) -> Result<Prompt> {
 }
 
 async fn delete_form(cx: &Context) -> Result<Prompt> {
-    let name = selected(cx).await?.name;
-    let form = prompt(format!("Delete {name} from the trash"), FINAL, cx.href("/trash", &[]));
+    let TrashEntry { name, kind, .. } = selected(cx).await?;
+    let explanation = if kind == TrashKind::Pool { FINAL_FOR_POOL } else { FINAL };
+    let form = prompt(format!("Delete {name} from the trash"), explanation, cx.href("/trash", &[]));
     Ok(Prompt { confirmation: Some(name), ..form })
 }
 

@@ -3,7 +3,7 @@
 //! Unlike for other data, there is no conflict for a user to decide. The older version of a pool is never right, because it lacks
 //! the parts that have the newer files, and has those that missed them.
 
-use super::find;
+use super::{entry_of, find};
 use api::{
     ClusterState, Name, Timestamp,
     resource::{Kind, Record, Spec, pool::PORTS},
@@ -31,7 +31,9 @@ pub fn newer_sources(state: &ClusterState, server: &Name, present: &BTreeMap<Nam
         };
         let stored = find(state, name);
         let is_newer = stored.is_none_or(|stored| stored.spec.kind() == spec.kind() && stored.changed < *changed);
-        if is_newer && *changed <= MAX_CHANGED && name.project().is_default() && spec.validate().is_empty() {
+        // A server that has missed a deletion must not undo it, least of all with an older version than the trash has.
+        let is_deleted = entry_of(state, name, *created).is_some_and(|(_, deleted)| deleted.record.changed >= *changed);
+        if is_newer && !is_deleted && *changed <= MAX_CHANGED && name.project().is_default() && spec.validate().is_empty() {
             let (name, generation) = (name.clone(), stored.map_or(0, |stored| stored.generation) + 1);
             let (created, changed) = (*created, *changed);
             found.push(Record { name, generation, created, changed, image_changed: None, spec, history: Vec::new() });
@@ -53,7 +55,7 @@ mod tests {
     use super::*;
     use crate::storage::shared::{
         admit, assigned_sources, health,
-        testing::{CHANGED, cluster, name},
+        testing::{CHANGED, cluster, move_to_trash, name},
     };
     use serde_json::{Value, json};
     use std::sync::Arc;
@@ -87,6 +89,17 @@ mod tests {
         assert_eq!(Vec::from_iter(assigned_sources(&state).into_keys()), [name("new")]);
         assert_eq!(health(&state, &old).unwrap().problems[0], "s1:/srv/tank: the newer pool new has its ports");
         assert!(admit(&state, old).unwrap_err().message.contains("the newer pool new"));
+    }
+
+    #[test]
+    fn a_pool_in_the_trash_returns_only_in_a_newer_version() {
+        let (mut state, record) = cluster("moosefs", [json!({}), json!({}), json!({})]);
+        move_to_trash(&mut state, &record);
+        let count = |changed| {
+            let present = api::json::from_value(json!({"tank": pool(changed, "/srv/tank")})).unwrap();
+            newer_sources(&state, &name("s2"), &present).len()
+        };
+        assert_eq!([CHANGED - 1, CHANGED, CHANGED + 1].map(count), [0, 0, 1]);
     }
 
     #[test]

@@ -5,6 +5,7 @@ mod health;
 mod lost_changes;
 mod pool;
 mod removal;
+mod restoration;
 mod share;
 #[cfg(test)]
 pub(crate) mod testing;
@@ -13,11 +14,13 @@ pub use health::{explain, health, pools_relying_on};
 pub use lost_changes::newer_sources;
 pub use pool::promote;
 pub use removal::{Removal, Surveys};
+pub use restoration::{check_host_ports, ports_of, restored};
 
 use api::{
-    ClusterState, Error, Name, Result,
+    ClusterState, Error, Name, Result, Timestamp,
     cluster::server::ServerSpec,
     resource::{Kind, Record, Spec, share::overlap},
+    trash::{Definition, DefinitionKey, DeletedPool},
     volume::{
         Storage, Volume,
         shared_storage::{AssignedSource, MountState, Source, SourceReport},
@@ -26,6 +29,7 @@ use api::{
 use std::{
     collections::BTreeMap,
     net::{IpAddr, Ipv4Addr},
+    sync::Arc,
 };
 
 /// Returns every NFS share and storage pool. Shares and pools have one common namespace.
@@ -37,6 +41,20 @@ pub fn sources(state: &ClusterState) -> impl Iterator<Item = (&Record, Source)> 
 /// Returns the NFS share or storage pool with this name.
 pub fn find<'a>(state: &'a ClusterState, name: &Name) -> Option<&'a Record> {
     [Kind::Share, Kind::Pool].into_iter().find_map(|kind| state.records.get(kind, name)).map(AsRef::as_ref)
+}
+
+/// Returns the pools in the trash, each with its entry's id and definition.
+pub fn deleted_pools(state: &ClusterState) -> impl Iterator<Item = (&str, &Arc<Definition>, &DeletedPool)> {
+    state.trash.iter().filter_map(|(key, one)| {
+        let pool = one.pool.as_deref()?;
+        if let DefinitionKey::Entry(id) = DefinitionKey::parse(key)? { Some((id, one, pool)) } else { None }
+    })
+}
+
+/// Returns the id and the contents of the trash's entry for the pool that has this name and creation time.
+pub fn entry_of<'a>(state: &'a ClusterState, name: &Name, created: Timestamp) -> Option<(&'a str, &'a DeletedPool)> {
+    let mut all = deleted_pools(state).map(|(id, _, pool)| (id, pool));
+    all.find(|(_, pool)| pool.record.name == *name && pool.record.created == created)
 }
 
 /// Returns the volumes that are stored in the share or pool with this name.

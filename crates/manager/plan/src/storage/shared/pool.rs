@@ -16,14 +16,21 @@ use api::{
     spec::{Protocol, PublishedPort},
 };
 
-/// Returns an allocator of ports that no pool, container or host program uses.
+pub const fn tcp_port(port: u16) -> PublishedPort {
+    PublishedPort { host: port, container: port, count: 1, protocol: Protocol::Tcp, address: None }
+}
+
+/// Returns an allocator of ports that no pool, container or host program uses. Those of the pools in the trash come last.
 fn free_ports(state: &ClusterState) -> impl FnMut() -> Result<u16> {
     let taken: Vec<_> = super::sources(state).flat_map(|(_, source)| source.ports()).collect();
-    let mut ports = PORTS.filter(move |port| !taken.contains(port));
+    let deleted = super::deleted_pools(state).filter_map(|(_, _, pool)| pool.record.spec.storage_source());
+    let kept: Vec<_> = deleted.flat_map(|source| source.ports()).collect();
+    let (last, first): (Vec<u16>, Vec<u16>) = PORTS.filter(|port| !taken.contains(port)).partition(|port| kept.contains(port));
+    let mut ports = first.into_iter().chain(last);
     move || {
         let asker = Name::parse("pool", "roost-pool")?;
         let is_free = |port: &u16| {
-            let wanted = [PublishedPort { host: *port, container: *port, count: 1, protocol: Protocol::Tcp, address: None }];
+            let wanted = [tcp_port(*port)];
             ports_in_use(state, &wanted, PortScope::Everywhere).is_empty()
                 && ports_taken(state, &wanted, &asker, PortScope::Everywhere).is_empty()
         };
@@ -112,6 +119,7 @@ pub fn promote(state: &ClusterState, name: &Name, pool: &Pool, request: &Promoti
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::storage::shared::testing;
     use serde_json::{Value, json};
     use std::sync::Arc;
 
@@ -130,6 +138,16 @@ mod tests {
             state.record_report(Arc::new(api::json::from_value(report).unwrap()));
         }
         (state, pool)
+    }
+
+    #[test]
+    fn the_ports_of_a_pool_in_the_trash_are_given_away_last() {
+        let (mut state, record) = testing::cluster("gluster", [json!({}), json!({}), json!({})]);
+        testing::move_to_trash(&mut state, &record);
+        let mut next = free_ports(&state);
+        let all = Vec::from_iter(std::iter::from_fn(|| next().ok()));
+        assert_eq!((all.len(), all[0]), (PORTS.len(), 7503));
+        assert!(all.ends_with(&testing::PORTS));
     }
 
     #[test]

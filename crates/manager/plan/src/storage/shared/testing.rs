@@ -3,10 +3,11 @@
 use api::{
     ClusterState, Name, Timestamp,
     cluster::server::{Liveness, ServerFacts},
-    resource::{Pool, Record},
+    resource::{Kind, Pool, Record},
+    trash::{Definition, DefinitionKey, DeletedPool},
 };
 use serde_json::{Value, json};
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 /// The time of the pool's last change.
 pub const CHANGED: u64 = 100;
@@ -48,4 +49,14 @@ pub fn cluster(kind: &str, differences: [Value; 3]) -> (ClusterState, Record) {
     };
     state.records.insert(Arc::new(record.clone()));
     (state, record)
+}
+
+/// Replaces a pool's record with an entry of the trash, which has the volume `data`.
+pub fn move_to_trash(state: &mut ClusterState, record: &Record) -> DeletedPool {
+    let volumes = vec![Definition { name: "data".to_owned(), ..Definition::default() }];
+    let deleted = DeletedPool { record: record.clone(), volumes, entries: BTreeSet::new() };
+    let definition = Definition { pool: Some(Box::new(deleted.clone())), ..Definition::default() };
+    state.trash.insert(DefinitionKey::Entry("0123456789ab").key(), Arc::new(definition));
+    state.records.remove(Kind::Pool, &record.name);
+    deleted
 }

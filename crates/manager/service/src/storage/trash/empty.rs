@@ -3,12 +3,13 @@
 use super::{
     SYSTEM, Trash,
     entries::{self, Found},
+    pool::check_rights,
 };
 use admit::{Actor, Verb};
 use api::{
     Error, Name, Result,
     project::{ProjectId, ProjectScope},
-    trash::{POLICY_KEY, TrashEmpty, TrashEntry},
+    trash::{DefinitionKey, POLICY_KEY, TrashEmpty, TrashEntry, TrashKind},
     view::ChangeSummary,
 };
 use cluster::clock;
@@ -28,6 +29,15 @@ fn check_complete(unreachable: &[Name]) -> Result<()> {
         .detail("the entries on the servers that answer are deleted"))
 }
 
+fn describe(found: &Found) -> String {
+    let TrashEntry { id, kind, name, deleted_project, .. } = found.view();
+    if kind == TrashKind::Pool {
+        return format!("forget pool {name} ({id}): its files stay in its directories, but Roost can never use them again");
+    }
+    let of = deleted_project.map(|project| format!(" of the deleted project {project}")).unwrap_or_default();
+    format!("delete {} {name}{of} ({id}) for good", kind.as_str())
+}
+
 impl Trash {
     /// Deletes entries of the caller's project.
     pub async fn empty(&self, actor: &Actor, request: &TrashEmpty, dry_run: bool) -> Result<ChangeSummary> {
@@ -41,14 +51,17 @@ impl Trash {
             (request.all || request.entries.iter().any(|text| found.is_named(text)))
                 && request.until.is_none_or(|until| found.entry.deleted <= until)
         });
-        let describe = |found: &Found| {
-            let TrashEntry { id, kind, name, deleted_project, .. } = found.view();
-            let of = deleted_project.map(|project| format!(" of the deleted project {project}")).unwrap_or_default();
-            format!("delete {} {name}{of} ({id}) for good", kind.as_str())
-        };
+        let refusals = Vec::from_iter(selected.iter().filter_map(|found| check_rights(actor, found).err()));
+        if let Some(refusal) = refusals.first().filter(|_| !request.all) {
+            return Err(refusal.clone());
+        }
+        selected.retain(|found| check_rights(actor, found).is_ok());
         let mut summary = Vec::from_iter(selected.iter().map(describe));
         let unchanged = summary.is_empty();
-        summary.extend(unchanged.then(|| "the trash is empty".to_owned()));
+        summary.extend(refusals.into_iter().map(|refusal| refusal.message));
+        if summary.is_empty() {
+            summary.push("the trash is empty".to_owned());
+        }
         if !dry_run {
             let has_only_ids =
                 !request.all && request.entries.iter().all(|text| selected.iter().any(|one| one.entry.id == *text));
@@ -76,7 +89,13 @@ impl Trash {
     pub(super) async fn delete(&self, selected: &[Found]) -> Result<()> {
         let mut by_server = BTreeMap::<&Name, Vec<&Found>>::new();
         for found in selected {
-            by_server.entry(&found.server).or_default().push(found);
+            if let Some(pool) = &found.definition.pool {
+                // No server is asked, so the files of the parts stay.
+                let ids = pool.entries.iter().chain([&found.entry.id]);
+                self.forget(&Vec::from_iter(ids.map(|id| DefinitionKey::Entry(id).key()))).await?;
+            } else {
+                by_server.entry(&found.server).or_default().push(found);
+            }
         }
         for (server, own) in by_server {
             let references = Vec::from_iter(own.iter().map(|found| found.reference()));

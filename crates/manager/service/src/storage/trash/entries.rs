@@ -22,7 +22,7 @@ const MAX_NAMED: usize = 10;
 #[derive(Clone)]
 pub(super) struct Found {
     pub entry: Entry,
-    /// The server that has the entry, or that reaches its share or pool.
+    /// The server that has the entry, or that reaches its share or pool. For a pool, that of its first part.
     pub server: Name,
     /// The entry's definition. It is empty if the store has none.
     pub definition: Arc<Definition>,
@@ -74,7 +74,7 @@ impl Found {
             id,
             kind,
             name: if self.is_orphan { local_name(&name).to_owned() } else { name },
-            server: self.reference().shared.is_none().then(|| self.server.clone()),
+            server: (self.reference().shared.is_none() && self.definition.pool.is_none()).then(|| self.server.clone()),
             deleted_project: self.is_orphan.then(|| self.definition.project.clone()),
             deleted,
             expires,
@@ -156,6 +156,19 @@ pub(super) fn shared(state: &ClusterState) -> Vec<Found> {
     all
 }
 
+/// Returns the entries of deleted pools.
+fn pools(state: &ClusterState) -> Vec<Found> {
+    let mut all = Vec::new();
+    for (id, definition, pool) in plan::storage::shared::deleted_pools(state) {
+        let (name, deleted) = (definition.name.clone(), definition.written);
+        let expires = deleted.after(state.trash_policy.settings.retention);
+        let entry = Entry { id: id.to_owned(), kind: TrashKind::Pool, name, instance: None, deleted, expires, size: None };
+        let server = pool.record.spec.storage_source().and_then(|source| Some(source.directories().first()?.server.clone()));
+        all.extend(server.map(|server| Found { entry, server, definition: Arc::clone(definition), is_orphan: false }));
+    }
+    all
+}
+
 impl Trash {
     /// Returns the entries in a scope. An administrator also finds those of a deleted project: in the default project, and in a new
     /// project of the same name.
@@ -163,6 +176,7 @@ impl Trash {
         let state = self.cluster.state_with_liveness().await;
         let lists = join_all(Vec::from_iter(state.servers.keys().map(|server| self.list_on(&state, server)))).await;
         let (mut found, mut unreachable, now) = (shared(&state), Vec::new(), self.cluster.state());
+        found.extend(pools(&now));
         for (server, list) in state.servers.keys().zip(lists) {
             unreachable.extend(list.is_none().then(|| server.clone()));
             found.extend(list.into_iter().flatten().map(|entry| Found::new(&now, server, entry)));

@@ -9,12 +9,13 @@ mod dump;
 mod empty;
 mod entries;
 mod passwords;
+mod pool;
 mod volume;
 
 use crate::{
     infrastructure::agents::{self, Agents},
     managed::databases::Databases,
-    storage::volumes::Volumes,
+    storage::volumes::{SharedStorage, Volumes},
 };
 use admit::{Actor, Verb};
 use api::{
@@ -47,6 +48,7 @@ pub struct Trash {
     pub(crate) agents: Agents,
     pub(crate) volumes: Volumes,
     pub(crate) databases: Databases,
+    pub(crate) shared_storage: SharedStorage,
 }
 
 impl Trash {
@@ -73,6 +75,7 @@ impl Trash {
             (TrashKind::Instance, _) | (TrashKind::Container | TrashKind::Dump, Some(_)) => {
                 Box::pin(self.restore_files(actor, &found, request, dry_run)).await
             }
+            (TrashKind::Pool, _) => Box::pin(self.restore_pool(actor, &found, request, dry_run)).await,
             (_, Some(_)) => Err(Error::usage("a volume is restored as a whole: leave out --path")),
             (TrashKind::Container, None) => Box::pin(self.restore_container(actor, &found, name, dry_run)).await,
             (TrashKind::Volume | TrashKind::Copy, None) => Box::pin(self.restore_volume(actor, &found, name, dry_run)).await,

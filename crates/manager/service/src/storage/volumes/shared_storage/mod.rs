@@ -1,6 +1,8 @@
 //! Creates and changes shares and pools. The servers are checked before anything is stored, so a missing package or a wrong path
 //! leaves nothing behind.
 
+mod restoration;
+
 use super::{records::volume_key, share_mounts, volume_ref};
 use crate::infrastructure::agents::{self, Agents};
 use admit::{Actor, container::check_server_alive, references::no_resource};
@@ -9,6 +11,7 @@ use api::{
     cluster::event::EventReason,
     object::ObjectRef,
     resource::{Kind, Record, Spec, pool::Promotion, share::Export},
+    trash::{DefinitionKey, entry_id},
     view::ChangeSummary,
     volume::{
         Driver, Storage, Volume,
@@ -182,6 +185,10 @@ pub(crate) fn stage_newer_sources(txn: &mut Transaction, server: &Name, present:
         let (object, before) = (ObjectRef::new(record.spec.kind(), &record.name), txn.state());
         txn.event(object, EventReason::Restored, format!("has the newer version that {server} knows from lost changes"));
         txn.put(&record)?;
+        // The lost changes have restored the pool. Its entry has an older version, which must not be restored a second time.
+        if let Some((id, _)) = plan::storage::shared::entry_of(&before, &record.name, record.created) {
+            restoration::stage_entry_contents(txn, id)?;
+        }
         if record.spec.kind() == Kind::Share && !before.volumes.contains_key(record.name.as_str()) {
             stage_whole_share(txn, &record)?;
         }
@@ -213,7 +220,8 @@ fn stage_whole_share(txn: &mut Transaction, record: &Record) -> Result<()> {
     txn.set_owner(&volume_ref(name.as_str()), &ObjectRef::new(kind, name))
 }
 
-/// Stages the deletion of the records of the volumes in a share or pool. Their data stays on its disks.
+/// Stages the deletion of the records of the volumes in a share or pool. Their data stays on its disks, and the
+/// trash keeps what a pool needs to use that again.
 pub fn stage_delete_volume_records(txn: &mut Transaction, kind: Kind, name: &Name, force: bool) -> Result<()> {
     let state = txn.state();
     for volume in plan::storage::shared::volumes(&state, name) {
@@ -222,6 +230,11 @@ pub fn stage_delete_volume_records(txn: &mut Transaction, kind: Kind, name: &Nam
                 .hint("delete its volumes first, or add --force to forget them"));
         }
         txn.delete(volume_key(&volume.name))?;
+    }
+    if let Some(pool) = state.records.get(Kind::Pool, name).filter(|_| txn.actor().uses_trash(&state)) {
+        let definition = plan::storage::trash::pool_definition(&state, pool, txn.now());
+        txn.note(format!("keep pool {name} in the trash"));
+        return txn.put_at(DefinitionKey::Entry(&entry_id(base::env::seed())).key(), &definition);
     }
     let entries = plan::storage::trash::shared_entries(&state);
     for (id, _, volume) in entries.into_iter().filter(|(_, _, volume)| volume.storage.source.as_ref() == Some(name)) {
