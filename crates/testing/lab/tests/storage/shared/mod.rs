@@ -9,6 +9,7 @@ mod pools;
 use crate::{TIMEOUT, fails, ok, script, tree, volume_dir, words};
 use api::{
     resource::RecordView,
+    trash::TrashEntry,
     volume::shared_health::{StorageHealth, StorageState},
 };
 use lab::{Lab, OUTSIDE, Output, eventually};
@@ -71,6 +72,7 @@ fn shares_and_pools_serve_volumes_and_survive_a_server() {
     invalid_input::check_planted_links(lab);
     check_firewall(lab);
     faults::check_server_loss(lab);
+    check_restoration(lab);
     ok(lab, "pool delete --force gl moo");
     ok(lab, "delshare media");
     for server in ["s1", "s3", "s4"] {
@@ -79,6 +81,41 @@ fn shares_and_pools_serve_volumes_and_survive_a_server() {
     }
     assert!(lab.files().join("media/song").exists());
     fails(lab, &format!("pool add gl gluster {}", parts(lab, "s1 s3 s4", "gl")), 4, "is not empty");
+    ok(lab, &format!("trash empty --yes {}", entry_id(lab, "moo")));
+    assert!(lab.files().join("moo-s3/chunks").read_dir().unwrap().count() > 0);
+}
+
+/// Returns the id of an entry of the trash. A name selects none while a server does not answer.
+fn entry_id(lab: &Lab, name: &str) -> String {
+    lab.get::<Vec<TrashEntry>>(&["trash", "list"]).into_iter().find(|entry| entry.name == name).unwrap().id
+}
+
+/// Deletes both pools, and checks that they return from the trash with their volumes and the entries of those.
+fn check_restoration(lab: &Lab) {
+    for pool in POOLS {
+        ok(lab, &format!("volume add {pool}-old --source {pool}"));
+        script(
+            lab,
+            &format!("run --rm --server s1 -v {pool}-log:/v -v {pool}-old:/old tiny"),
+            "echo a >/v/kept; echo b >/old/kept",
+        );
+    }
+    eventually(TIMEOUT, "the containers are gone", || lab.containers().is_empty());
+    ok(lab, "volume delete gl-old moo-old");
+    ok(lab, "pool delete --force gl moo");
+    eventually(TIMEOUT, "the part's daemons have stopped", || daemons(lab, "s4").is_empty());
+    let (part, away) = (lab.files().join("moo-s4"), lab.files().join("away"));
+    fs::rename(&part, &away).unwrap();
+    fails(lab, &format!("trash restore {}", entry_id(lab, "moo")), 4, "the directory is empty or missing");
+    fs::rename(&away, &part).unwrap();
+    ok(lab, &format!("trash restore {} {}", entry_id(lab, "gl"), entry_id(lab, "moo")));
+    for pool in POOLS {
+        wait_for_health(lab, pool, |health| health.state != StorageState::Down && health.mounted.len() == 3);
+        ok(lab, &format!("trash restore {}", entry_id(lab, &format!("{pool}-old"))));
+        let line = format!("run --rm --server s4 -v {pool}-log:/v -v {pool}-old:/old tiny");
+        assert_eq!(script(lab, &line, "cat /v/kept /old/kept"), "a\nb\n");
+    }
+    eventually(TIMEOUT, "the containers are gone", || lab.containers().is_empty());
 }
 
 fn daemons(lab: &Lab, server: &str) -> Vec<lab::Process> {

@@ -39,6 +39,7 @@ mod swarm;
 mod tasks;
 mod trash;
 mod trash_commands;
+mod trash_pools;
 mod unprotected_data;
 mod volumes;
 pub mod webhooks;
