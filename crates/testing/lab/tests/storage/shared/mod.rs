@@ -103,11 +103,16 @@ fn check_restoration(lab: &Lab) {
     eventually(TIMEOUT, "the containers are gone", || lab.containers().is_empty());
     ok(lab, "volume delete gl-old moo-old");
     ok(lab, "pool delete --force gl moo");
-    eventually(TIMEOUT, "the part's daemons have stopped", || daemons(lab, "s4").is_empty());
-    let (part, away) = (lab.files().join("moo-s4"), lab.files().join("away"));
-    fs::rename(&part, &away).unwrap();
-    fails(lab, &format!("trash restore {}", entry_id(lab, "moo")), 4, "the directory is empty or missing");
-    fs::rename(&away, &part).unwrap();
+    let has_only_shares = |server: &str| daemons(lab, server).iter().all(|daemon| daemon.argv[0].starts_with("ganesha"));
+    eventually(TIMEOUT, "the pools have stopped", || ["s1", "s3", "s4"].into_iter().all(has_only_shares));
+    let move_parts = |from: &str, to: &str| {
+        for server in ["s1", "s3", "s4"] {
+            fs::rename(lab.files().join(format!("{from}-{server}")), lab.files().join(format!("{to}-{server}"))).unwrap();
+        }
+    };
+    move_parts("moo", "away");
+    fails(lab, &format!("trash restore {}", entry_id(lab, "moo")), 4, "no part of pool moo is available");
+    move_parts("away", "moo");
     ok(lab, &format!("trash restore {} {}", entry_id(lab, "gl"), entry_id(lab, "moo")));
     for pool in POOLS {
         wait_for_health(lab, pool, |health| health.state != StorageState::Down && health.mounted.len() == 3);

@@ -52,15 +52,16 @@ fn a_deleted_pool_returns_as_it_was_once_its_name_and_directories_are_free() {
 }
 
 #[test]
-fn a_pool_needs_its_servers() {
+fn a_pool_returns_without_the_part_of_a_lost_server() {
     up(2, |lab| {
         add_pool(lab, "tank", "/srv/tank");
         ok(lab, "pool delete tank");
         let id = entries(lab).remove(0).id;
         lab.server("s2").power_off();
         advance(Duration::from_secs(60));
-        fails(lab, &format!("trash restore {id}"), 6, "pool tank needs its part s2:/srv/tank: server s2 is down");
-        assert_eq!(entries(lab).len(), 1);
+        let said = ok(lab, &format!("trash restore {id}")).stderr;
+        assert!(said.contains("the part s2:/srv/tank may stay down: server s2 is down"), "{said}");
+        assert_eq!(record(lab, "tank").name.as_str(), "tank");
     });
 }
 

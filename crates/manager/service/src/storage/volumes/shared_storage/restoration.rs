@@ -24,7 +24,7 @@ impl SharedStorage {
         let (record, name) = (&deleted.record, &deleted.record.name);
         self.wait_until_stopped(name).await;
         shared::restored(&self.cluster.state(), &deleted, record.changed)?;
-        self.check_parts(&self.cluster.state_with_liveness().await, record).await?;
+        let missing = self.missing_parts(&self.cluster.state_with_liveness().await, record).await?;
         self.agents.refresh_ports(&shared::ports_of(record), None).await;
         shared::check_host_ports(&self.cluster.state(), record)?;
         let changed = self.cluster.transact(actor, dry_run, |txn| {
@@ -32,6 +32,9 @@ impl SharedStorage {
             let (_, current) = find_entry(&state, id)?;
             let next = shared::restored(&state, &current, txn.now())?;
             txn.note(format!("restore pool {name} from the trash"));
+            for part in &missing {
+                txn.warn(part.as_str());
+            }
             txn.event(ObjectRef::new(Kind::Pool, name), EventReason::Restored, "restored from the trash");
             txn.put(&next)?;
             stage_entry_contents(txn, id)
@@ -49,24 +52,32 @@ impl SharedStorage {
         let _ = tokio::time::timeout(SETTLE_TIMEOUT, self.cluster.wait_for(is_stopped)).await;
     }
 
-    /// Fails unless each directory of a deleted pool still has its part. Nothing is claimed, so nothing can be formatted.
-    async fn check_parts(&self, state: &ClusterState, record: &Record) -> Result<()> {
-        let Some(source) = record.spec.storage_source() else { return Ok(()) };
-        for place in source.directories() {
+    /// Describes each part of a deleted pool that is not in its directory, and fails if none is. The pool's other copies make up
+    /// for a missing part, as they do in a running pool. Nothing is claimed, so nothing can be formatted.
+    async fn missing_parts(&self, state: &ClusterState, record: &Record) -> Result<Vec<String>> {
+        let Some(source) = record.spec.storage_source() else { return Ok(Vec::new()) };
+        let (places, mut missing) = (source.directories(), Vec::new());
+        for place in &places {
             let (server, path, port) = (place.server, place.path, place.port);
             let check = |pool| {
                 let (driver, name) = (source.driver(), record.name.clone());
                 Some(Check::Directory { driver, source: name, path: path.to_owned(), port, claim: false, pool })
             };
-            let refusal = |why: &str| format!("pool {} needs its part {server}:{path}: {why}", record.name);
-            let as_former_part = self.check_server(state, server, check(membership(record, server))).await;
-            as_former_part.map_err(|error| Error { message: refusal(&error.message), ..error })?;
-            // That check also accepts an empty or missing directory, which is the only kind that a new pool could take.
-            if self.check_server(state, server, check(None)).await.is_ok() {
-                return Err(Error::conflict(refusal("the directory is empty or missing")).hint("check that its disk is mounted"));
-            }
+            let why = match self.check_server(state, server, check(membership(record, server))).await {
+                Err(error) => error.message,
+                // The first check also accepts an empty or missing directory, which is the only kind that a new pool could take.
+                Ok(_) if self.check_server(state, server, check(None)).await.is_ok() => {
+                    "the directory is empty or missing".to_owned()
+                }
+                Ok(_) => continue,
+            };
+            missing.push(format!("the part {server}:{path} may stay down: {why}"));
         }
-        Ok(())
+        if missing.len() < places.len() {
+            return Ok(missing);
+        }
+        let error = Error::conflict(format!("no part of pool {} is available", record.name));
+        Err(Error { details: missing, ..error.hint("check that its servers run, and that its disks are mounted") })
     }
 }
 
