@@ -109,9 +109,15 @@ pub fn open_file(path: &Path, write: bool) -> io::Result<File> {
     File::options().read(true).write(write).open(proc_fd_path(&handle))
 }
 
+/// Whether another client of a network file system has removed or replaced the entry.
+pub fn is_stale(error: &io::Error) -> bool {
+    error.raw_os_error() == Some(libc::ESTALE)
+}
+
 /// Converts the error to `None` if the entry was removed, or replaced by one of another type, after it was listed.
 pub fn unless_gone<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
+        Err(error) if is_stale(&error) => Ok(None),
         Err(error) if matches!(error.raw_os_error(), Some(libc::ENOENT | libc::ENOTDIR | libc::ELOOP)) => Ok(None),
         other => other.map(Some),
     }

@@ -6,7 +6,7 @@ mod stamps;
 use crate::{
     Trees,
     blocks::{self, BLOCK, Hashes},
-    entry::{Directory, FileName, Meta, error_with_path, open_file, stat_all, unless_gone},
+    entry::{Directory, FileName, Meta, error_with_path, is_stale, open_file, stat_all, unless_gone},
     frame::{Change, Signal},
     inventory::{self, Content, Entries, Node, Stamp},
     sink::Sink,
@@ -19,6 +19,9 @@ use std::{
     os::unix::{ffi::OsStringExt as _, fs::MetadataExt as _},
     path::Path,
 };
+
+/// How often a file that is replaced while it is read is visited in one round.
+const MAX_VISITS: usize = 50;
 
 /// The number of bytes compared between two progress signals.
 const PROGRESS_INTERVAL_BYTES: u64 = 4 << 20;
@@ -79,12 +82,14 @@ impl Sender {
         for (label, path) in &self.trees {
             // The root of a tree is chosen by the caller, and may be a symbolic link to another disk.
             let path = unless_gone(path.canonicalize())?.unwrap_or_else(|| path.clone());
+            check_not_stale(&path)?;
             walk.visit_tree(label, &path, &mut self.known, skips_directories)?;
             self.has_links |= !walk.links.is_empty();
             // The other links of a file may be in a directory that was skipped.
             if skips_directories && !walk.links.is_empty() {
                 walk.visit_tree(label, &path, &mut self.known, false)?;
             }
+            check_not_stale(&path)?;
         }
         self.total = walk.done;
         to.signal(Signal::Progress { done: self.total, total: self.total })?;
@@ -141,22 +146,40 @@ impl Walk<'_> {
     fn visit(&mut self, name: FileName, path: &Path, known: &mut Entries, below: Candidates) -> io::Result<()> {
         let mut old = known.remove(&name);
         self.path.push(name.clone());
-        let node = match unless_gone(fs::symlink_metadata(path))? {
-            Some(stat) if stat.is_dir() => self.visit_directory(path, &mut old, below)?,
-            Some(stat) => self.visit_leaf(path, &stat, &mut old)?,
-            None => None,
-        };
+        let node = self.visit_current(path, &mut old, below)?;
         self.remove(&mut old)?;
         self.path.pop();
         known.extend(node.map(|node| (name, node)));
         Ok(())
     }
 
+    /// Visits the entry that has this path now. A file that is replaced while it is read is visited again, so that a program which
+    /// saves by renaming never appears to have no file.
+    fn visit_current(&mut self, path: &Path, old: &mut Option<Node>, below: Candidates) -> io::Result<Option<Node>> {
+        for _ in 0..MAX_VISITS {
+            let stat = match fs::symlink_metadata(path) {
+                Err(error) if is_stale(&error) => continue,
+                found => unless_gone(found)?,
+            };
+            let node = match stat {
+                Some(stat) if stat.is_dir() => return self.visit_directory(path, old, below),
+                Some(stat) => self.visit_leaf(path, &stat, old)?,
+                None => return Ok(None),
+            };
+            if node.is_some() {
+                return Ok(node);
+            }
+        }
+        // The entries of a directory that another client has removed stay stale.
+        let exists = unless_gone(fs::symlink_metadata(path))?.is_some();
+        if exists { Err(io::Error::other("it is replaced faster than it can be read")) } else { Ok(None) }
+    }
+
     fn visit_directory(&mut self, path: &Path, old: &mut Option<Node>, mut candidates: Candidates) -> io::Result<Option<Node>> {
         let depth = self.path.len();
         let Some(directory) = unless_gone(Directory::open(path, depth - 1))? else { return Ok(None) };
         // The fingerprint is taken before the names are listed, so that it does not cover a name that the list lacks.
-        let stat = directory.0.metadata()?;
+        let Some(stat) = unless_gone(directory.0.metadata())? else { return Ok(None) };
         let stamp = stamps::reliable_stamp(&stat, self.as_of).filter(|_| stamps::has_reliable_times(&directory.0));
         let has_changed = stamp.is_none() || old.as_ref().is_none_or(|old| old.stamp != stamp);
         let read = Meta::read(path, &stat).and_then(|meta| Ok((meta, has_changed.then(|| directory.names()).transpose()?)));
@@ -230,7 +253,7 @@ impl Walk<'_> {
 
     fn send_file(&mut self, path: &Path, old: &mut Option<Node>) -> io::Result<Option<Node>> {
         let Some(file) = unless_gone(open_file(path, false))? else { return Ok(None) };
-        let stat = file.metadata()?;
+        let Some(stat) = unless_gone(file.metadata())? else { return Ok(None) };
         let stamp = stamps::reliable_stamp(&stat, self.as_of).filter(|_| !self.last && stamps::track_writes(&file));
         let Some(meta) = unless_gone(Meta::read(path, &stat))? else { return Ok(None) };
         let (serial, known) = match old.take() {
@@ -240,10 +263,16 @@ impl Walk<'_> {
         };
         self.send_change(|name| Change::Open { name, size: stat.len() })?;
         // A reflinked file has no block hashes, so it is replaced in full when it changes.
-        let content =
-            if self.to.reflink(&file)? { Content::Other } else { Content::File(self.send_blocks(&file, &stat, known)?) };
+        let sent =
+            if self.to.reflink(&file)? { Ok(Content::Other) } else { self.send_blocks(&file, &stat, known).map(Content::File) };
+        let content = match sent {
+            Err(error) if is_stale(&error) => None,
+            other => Some(other?),
+        };
         self.to.change(Change::Close(meta))?;
-        Ok(Some(Node { stamp, serial, content }))
+        // The target has only a part of a file that has become stale, so that is replaced or removed.
+        *old = content.is_none().then_some(Node { stamp: None, serial, content: Content::Other });
+        Ok(content.map(|content| Node { stamp, serial, content }))
     }
 
     fn send_blocks(&mut self, file: &fs::File, stat: &Metadata, known: Option<Hashes>) -> io::Result<Hashes> {
@@ -306,4 +335,9 @@ impl Walk<'_> {
         }
         self.to.signal(Signal::Progress { done, total: self.total.max(done) })
     }
+}
+
+/// Fails if the root of a tree is stale. All its entries then are, and must not be taken for removed.
+fn check_not_stale(root: &Path) -> io::Result<()> {
+    fs::read_dir(root).err().filter(is_stale).map_or(Ok(()), Err)
 }
