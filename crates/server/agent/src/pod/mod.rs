@@ -11,6 +11,7 @@ pub mod hold;
 pub mod lifecycle;
 mod readiness;
 pub mod run_spec;
+mod shorter_stop;
 pub mod shutdown;
 pub mod steps;
 pub mod stop_signal;

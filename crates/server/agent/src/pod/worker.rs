@@ -81,7 +81,7 @@ async fn reconcile_pod(ctx: Arc<AgentContext>, id: InstanceId) {
             }
             Next::Act(step, action) => {
                 // The future is large, and most workers of a burst only wait for a permit.
-                let result = Box::pin(action.perform(&ctx, id)).await;
+                let result = Box::pin(super::shorter_stop::perform(&ctx, id, &step, action)).await;
                 if step == Step::Run {
                     report_new_volumes(&ctx, id).await;
                 }

@@ -196,6 +196,10 @@ impl Engine {
     /// Stops the pod and waits until it is gone.
     pub fn stop(&self, id: InstanceId, grace: Span) -> Result<PodStatus> {
         let lock = self.inner.lock(id);
+        if lock.try_lock().is_err() {
+            // Another stop may hold the lock until its later deadline. The shim keeps the earlier one.
+            let _ = self.inner.request(id, &Request::Stop(grace.0));
+        }
         let _held = lock.lock().ignore_poison();
         self.inner.stop(id, grace)?;
         Ok(self.inner.exit_status_locked(id))

@@ -3,9 +3,19 @@
 //! The server's own lxcfs service is not used, because restarting it would break those files in all running containers.
 
 use super::{find_tool, fstab, fuse_server};
-use crate::{Result, rootfs};
-use nix::mount::{MntFlags, umount2};
-use std::{path::Path, process::Command};
+use crate::{
+    Result, rootfs,
+    sys::{self, procfs},
+};
+use nix::{
+    mount::{MntFlags, umount2},
+    unistd::{ForkResult, fork},
+};
+use std::{
+    os::fd::{AsFd as _, OwnedFd},
+    path::Path,
+    process::Command,
+};
 
 /// The directory that the package provides for the mount. Root in a container's user namespace can reach it.
 const MOUNT_POINT: &str = "/var/lib/lxcfs";
@@ -29,4 +39,26 @@ pub fn start(directory: &Path) -> Result<Vec<String>> {
     // A kernel may lack a file, such as `/proc/swaps`.
     let files = FILES.into_iter().filter(|file| Path::new("/").join(file).exists());
     Ok(files.map(|file| fstab::line(&format!("{MOUNT_POINT}/{file}"), file, "none", "bind,optional")).collect())
+}
+
+/// Returns a descriptor that becomes readable when the lxcfs of the `lxc-start` process `monitor` has exited.
+pub fn watch(monitor: i32) -> Option<OwnedFd> {
+    let is_lxcfs = |pid: &i32| std::fs::read_to_string(format!("/proc/{pid}/comm")).is_ok_and(|name| name.trim_end() == "lxcfs");
+    sys::pidfd(procfs::children(monitor).into_iter().find(is_lxcfs)?).ok()
+}
+
+/// Unmounts the files of an lxcfs that has exited in the container with this `init`. Its programs then read the server's values, and
+/// get no errors. The caller must have one thread, and must reap the child that does this, because a container can block it.
+pub fn uncover(init: i32) {
+    let Ok(container) = sys::pidfd(init) else { return };
+    // SAFETY: the process has one thread, and the child exits without returning.
+    if matches!(unsafe { fork() }, Ok(ForkResult::Child)) {
+        if sys::join_namespaces(container.as_fd(), libc::CLONE_NEWNS).is_ok() {
+            for file in FILES {
+                let _ = umount2(&Path::new("/").join(file), MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW);
+            }
+        }
+        // SAFETY: the call takes only an integer.
+        unsafe { libc::_exit(0) }
+    }
 }

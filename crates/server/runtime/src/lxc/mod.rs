@@ -13,7 +13,7 @@ mod fstab;
 pub mod fuse_server;
 pub mod init;
 pub mod launcher;
-mod lxcfs;
+pub mod lxcfs;
 mod security_options;
 
 use crate::{Error, Options, Result, engine::Engine};

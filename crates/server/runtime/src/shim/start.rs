@@ -92,6 +92,8 @@ pub struct Container {
     pub console: Option<OwnedFd>,
     /// The socket on which a system container's init reports readiness, or `None` if the shim is not waiting for that report.
     pub ready: Option<OwnedFd>,
+    /// The descriptor that reports the exit of a system container's lxcfs.
+    pub lxcfs: Option<OwnedFd>,
 }
 
 impl Container {
@@ -100,6 +102,14 @@ impl Container {
         match self.kind {
             ContainerKind::System if self.main != self.child => lxc::init::find_init(self.child),
             _ => Some(self.main),
+        }
+    }
+
+    /// Makes the files that lxcfs has served readable again, unless the container has ended too.
+    pub fn on_exit_of_lxcfs(&mut self) {
+        self.lxcfs = None;
+        if let Some(init) = self.main().filter(|_| self.exit_code.is_none()) {
+            lxc::lxcfs::uncover(init);
         }
     }
 
@@ -305,6 +315,7 @@ fn start_container(setup: &ContainerSetup<'_>, listener: BorrowedFd<'_>) -> Resu
         kind: container.kind,
         console,
         ready: ready.filter(|_| lxc::init::notifies_readiness(main)),
+        lxcfs: (container.kind == ContainerKind::System).then(|| lxc::lxcfs::watch(child)).flatten(),
     })
 }
 

@@ -67,6 +67,7 @@ enum Source {
     Signals,
     Listener,
     Ready(usize),
+    Lxcfs(usize),
     Output(usize),
     Input(usize),
     Client(usize),
@@ -224,6 +225,8 @@ impl<'a> EventLoop<'a> {
         let mut next = timers.into_iter().chain(self.pod.containers.iter().map(|c| c.kill_at)).flatten().min();
         let booting = self.pod.containers.iter().enumerate().filter_map(|(index, c)| Some((index, c.ready.as_ref()?)));
         all.extend(booting.map(|(index, fd)| (Source::Ready(index), fd.as_fd(), reads)));
+        let covered = self.pod.containers.iter().enumerate().filter_map(|(index, c)| Some((index, c.lxcfs.as_ref()?)));
+        all.extend(covered.map(|(index, fd)| (Source::Lxcfs(index), fd.as_fd(), reads)));
         for (index, output) in self.outputs.iter().enumerate() {
             match self.output_paused_until(output.container, now) {
                 None => all.push((Source::Output(index), output.fd.as_fd(), reads)),
@@ -256,6 +259,7 @@ impl<'a> EventLoop<'a> {
                 Source::Signals => self.read_signals(),
                 Source::Listener => self.accept(),
                 Source::Ready(container) => self.read_notification(container),
+                Source::Lxcfs(container) => self.pod.containers[container].on_exit_of_lxcfs(),
                 Source::Input(container) => self.pod.containers[container].input.flush(),
                 Source::Client(index) if !self.serve(index) => drop(self.clients.swap_remove(index)),
                 Source::Output(index) if !self.relay(index, buffer) => drop(self.outputs.swap_remove(index)),

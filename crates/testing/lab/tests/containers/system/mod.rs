@@ -206,6 +206,30 @@ fn a_small_init_shuts_down_and_keeps_its_files(lab: &Lab) {
     let out = lab.ok(&["restart", "-t", "0", "twin"]);
     assert!(out.stderr.contains("twin was killed"), "{out}");
     assert_eq!(sh("twin", "cat /etc/machine-id"), own);
+    proc_stays_readable_after_lxcfs_has_crashed(lab);
+    a_stop_shortens_a_shutdown_that_hangs(lab);
+}
+
+fn proc_stays_readable_after_lxcfs_has_crashed(lab: &Lab) {
+    let is_covered = || exec(lab, "small", &["/bin/cat", "/proc/mounts"]).assert_code(0).stdout.contains("/proc/meminfo");
+    assert!(is_covered());
+    for server in lab.processes("s2").iter().filter(|one| one.argv.first().is_some_and(|program| program.ends_with("/lxcfs"))) {
+        assert!(std::process::Command::new("kill").args(["-KILL", &server.pid.to_string()]).status().unwrap().success());
+    }
+    lab::eventually(TIMEOUT, "the files of lxcfs are unmounted", || !is_covered());
+    assert!(exec(lab, "small", &["/bin/cat", "/proc/meminfo"]).assert_code(0).stdout.contains("MemTotal"));
+}
+
+fn a_stop_shortens_a_shutdown_that_hangs(lab: &Lab) {
+    exec(lab, "twin", &["/bin/sh", "-c", "echo ::shutdown:/bin/sleep 900 >>/etc/inittab"]).assert_code(0);
+    lab.ok(&["restart", "-t", "0", "twin"]);
+    for first in ["restart", "stop"] {
+        let _waiting = lab.command(&[first, "twin"]).start();
+        lab::eventually(TIMEOUT, "the shutdown has begun", || lab.container("twin").state == api::view::InstanceState::Stopping);
+        let out = lab.command(&["stop", "-t", "1", "twin"]).timeout(TIMEOUT).run().assert_code(0);
+        assert!(out.stderr.contains("twin was killed"), "{out}");
+        lab.ok(&["start", "twin"]);
+    }
 }
 
 #[test]
