@@ -65,9 +65,25 @@ fn with_advice(error: Error) -> Error {
     let said = error.details.join("\n").to_lowercase();
     if said.contains("already locked") {
         error.hint("if that process has ended: roost backup repair <name> --unlock")
+    } else if said.contains("read-only file system") {
+        error.hint("its restore points can still be restored; to save new ones, repair its disk")
     } else if said.contains("save(<") || said.contains("no space left") {
         error.hint("if the repository is full, run `roost backup prune <name>` or `roost backup forget <name> <point>`")
     } else {
         error
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_read_only_repository_is_not_taken_for_a_full_one() {
+        let advises_pruning = |why: &str| {
+            let error = with_advice(Error::failed("no").detail(format!("Save(<lock/3979230d17>) returned error: {why}")));
+            error.hint.is_some_and(|hint| hint.contains("prune"))
+        };
+        assert_eq!(["read-only file system", "SSH_FX_FAILURE"].map(advises_pruning), [false, true]);
     }
 }
