@@ -2,7 +2,7 @@
 
 use super::{
     check::check,
-    context::{create_private_dir, remove},
+    context::{create_private_dir, entries, remove},
     dht_layout::LayoutChange,
     heal_index, mount_table,
     subprocess::{self, DEFAULT_TIMEOUT},
@@ -77,11 +77,11 @@ pub enum Operation {
         directory: PathBuf,
         names: Vec<String>,
     },
-    /// Writes and flushes a file through the mount of a pool, and returns the [`WriteFault`], if there is one. Each client has
-    /// its own `file`.
+    /// Writes and flushes a file through the mount of a pool, and returns the [`WriteFault`], if there is one. The file's name
+    /// contains that of the `client`.
     TestPool {
         root: PathBuf,
-        file: String,
+        client: String,
         has_trash: bool,
     },
     SetAttribute {
@@ -149,7 +149,7 @@ fn execute(operation: Operation) -> io::Result<Value> {
         Operation::Probe(path) => return Ok(to_value(probe(&path)?)?),
         Operation::TestDisk { directory, driver } => return Ok(to_value(test_disk(&directory, driver))?),
         Operation::FindOutdated { directory, names } => return Ok(to_value(heal_index::outdated(&directory, &names)?)?),
-        Operation::TestPool { root, file, has_trash } => return Ok(to_value(test_pool(&root, &file, has_trash)?)?),
+        Operation::TestPool { root, client, has_trash } => return Ok(to_value(test_pool(&root, &client, has_trash)?)?),
         Operation::Rename { root, from, to } => return Ok(rename(&root, &from, &to)?.into()),
         Operation::Mount { from, options, at } => {
             let flags = if options.is_some() { MsFlags::MS_NOSUID | MsFlags::MS_NODEV } else { MsFlags::MS_BIND };
@@ -204,15 +204,21 @@ fn test_disk(directory: &Path, driver: Driver) -> Option<WriteFault> {
     })
 }
 
-fn test_pool(root: &Path, file: &str, has_trash: bool) -> io::Result<Option<WriteFault>> {
+fn test_pool(root: &Path, client: &str, has_trash: bool) -> io::Result<Option<WriteFault>> {
     enter_source(root)?;
     // If the directory cannot be created, a test in the pool's root finds the reason.
     if create_private_dir(Path::new(WRITE_TEST)).and_then(|()| enter(WRITE_TEST)).is_ok() && has_trash {
         // MooseFS would keep each deleted file for a day. A pool that refuses this fails the test too.
         let _ = subprocess::run(Command::new("mfssettrashtime").args(["0", "."]));
     }
+    // Each test has a new name. A creation that reaches only one brick leaves its file there, and GlusterFS takes two such files of
+    // one name for a split brain, which fails every later access.
+    let prefix = format!("{WRITE_TEST}.{client}.");
+    for left in entries(Path::new(".")).filter(|name| name.starts_with(&prefix)) {
+        let _ = fs::remove_file(left);
+    }
     // Any error counts, because a client's write would get it too.
-    let failed = base::disk::try_write(Path::new("."), file).err();
+    let failed = base::disk::try_write(Path::new("."), &format!("{prefix}{:x}", base::env::seed())).err();
     Ok(failed.map(|error| write_fault(&error).unwrap_or_else(|| WriteFault::Refused(error.to_string()))))
 }
 

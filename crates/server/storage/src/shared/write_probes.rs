@@ -92,8 +92,8 @@ impl WriteProbes {
         };
         let since = self.unchanged_since(report);
         if self.mount.is_due(PERIOD) || self.mount.began < Some(since) {
-            let (root, file) = (here.layout.mount_point(here.name), here.server.to_string());
-            self.mount.start(Operation::TestPool { root, file, has_trash: pool.kind != PoolType::Gluster });
+            let (root, client) = (here.layout.mount_point(here.name), here.server.to_string());
+            self.mount.start(Operation::TestPool { root, client, has_trash: pool.kind != PoolType::Gluster });
         }
         report.unconfirmed |= !self.mount.is_conclusive(since);
         report.problems.extend(self.mount.problem(here, "the mount"));

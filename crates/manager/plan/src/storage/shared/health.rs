@@ -73,7 +73,7 @@ pub fn health(state: &ClusterState, record: &Record) -> Option<StorageHealth> {
     for problem in data_problems(&source, &health) {
         add_problem(&mut health, record, problem);
     }
-    health.fix = suggest_fix(name, &source, &health.parts);
+    health.fix = suggest_fix(name, &source, &health);
     health.state = if is_unusable {
         StorageState::Down
     } else if !health.problems.is_empty() {
@@ -191,10 +191,19 @@ fn is_down(source: &Source, parts: &[PartHealth]) -> bool {
     }
 }
 
-fn suggest_fix(name: &Name, source: &Source, parts: &[PartHealth]) -> Option<String> {
+fn suggest_fix(name: &Name, source: &Source, health: &StorageHealth) -> Option<String> {
     let Source::Pool(pool) = source else { return None };
-    let server = &parts.iter().find(|part| part.fault.is_some())?.server;
-    match is_down(source, parts) {
+    let Some(PartHealth { server, .. }) = health.parts.iter().find(|part| part.fault.is_some()) else {
+        if health.coded_problems.iter().any(|problem| problem.code == ProblemCode::StorageNoSpace) {
+            return Some(format!("free bytes or inodes on the full disks, or add parts: roost pool grow {name} <server>:<path>"));
+        }
+        let list = match pool.kind {
+            PoolType::Gluster => format!("/usr/lib/*/glusterfs/glfsheal pool volfile-path /run/roost/shared/{name}/mount.vol"),
+            PoolType::Moosefs => format!("find /run/roost/mounts/{name} -type f -exec mfscheckfile {{}} + | grep -B1 'with 0'"),
+        };
+        return (health.damaged > 0).then(|| format!("to list the damaged files, run this on a server of the pool: {list}"));
+    };
+    match is_down(source, &health.parts) {
         true => pool.master.map(|_| format!("if the master is gone for good, or stays stopped: roost pool promote {name}")),
         false => Some(format!("if the part is gone for good: roost pool replace {name} {server} <server>:<path>")),
     }
@@ -266,6 +275,19 @@ mod tests {
         assert!(relies_on_s2(json!({"changed": 1})));
         assert!(relies_on_s2(json!({"parts": [{"port": PORTS[0], "pending": 1}]})));
         assert!(relies_on_s2(json!({"parts": [{"port": PORTS[0], "fault": "gone"}]})));
+    }
+
+    #[test]
+    fn damaged_files_come_with_a_command_that_lists_them() {
+        let fix = |kind, damaged: u64| health_with(kind, json!({"parts": [{"port": PORTS[0], "damaged": damaged}]})).fix;
+        assert!(fix("moosefs", 1).unwrap().contains("mfscheckfile") && fix("gluster", 1).unwrap().contains("glfsheal"));
+        assert_eq!(fix("moosefs", 0), None);
+    }
+
+    #[test]
+    fn a_lack_of_space_may_be_one_of_inodes() {
+        let full = health_with("gluster", json!({"problems": [{"code": "storage_no_space"}]}));
+        assert!(full.fix.unwrap().contains("inodes"));
     }
 
     #[test]

@@ -32,6 +32,8 @@ use std::{
 const SOCKET: &str = "volfile.socket";
 /// The arguments that keep a GlusterFS program in the foreground and log its warnings to standard error.
 const FOREGROUND_ARGS: [&str; 5] = ["-N", "-l", "/dev/stderr", "-L", "WARNING"];
+/// The file with which a brick tests its disk every 30 s.
+const HEALTH_CHECK_FILE: &str = ".glusterfs/health_check";
 /// The maximum number of files that are counted as waiting for GlusterFS's self-heal. Counting stops there.
 const PENDING_MAX: usize = 100_000;
 /// How often the files that wait for healing are checked for split brain.
@@ -99,6 +101,8 @@ fn ensure_brick(here: Context<'_>, pool: &Pool, index: usize) -> io::Result<Part
         }
         set_former_brick_aside(part)?;
         fs::create_dir_all(&indices)?;
+        // A brick ends if it cannot create this file, so a disk without free inodes would make the pool unreadable.
+        File::create(Path::new(&directory).join(HEALTH_CHECK_FILE))?;
         xattr::set(&directory, "trusted.glusterfs.volume-id", &volfile::id(here).to_be_bytes())?;
         File::open(&directory)?.sync_all()
     })?;

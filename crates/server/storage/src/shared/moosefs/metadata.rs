@@ -33,7 +33,7 @@ pub fn version(directory: &Path) -> u64 {
 }
 
 /// Returns the last change that a complete metadata file contains. The file's signature is followed by the number of the next one.
-fn last_saved(path: &Path) -> Option<u64> {
+pub fn last_saved(path: &Path) -> Option<u64> {
     let (mut file, mut signature, mut next, mut end) = (File::open(path).ok()?, [0_u8; 8], [0_u8; 8], [0_u8; 16]);
     file.read_exact(&mut signature).ok()?;
     if signature == *EMPTY {
@@ -46,11 +46,31 @@ fn last_saved(path: &Path) -> Option<u64> {
 
 /// Returns the number of the last complete line of a change log.
 fn last_logged(path: &Path) -> Option<u64> {
-    let (mut log, mut tail) = (File::open(path).ok()?, Vec::new());
-    let start = log.metadata().ok()?.len().saturating_sub(CHANGELOG_TAIL_BYTES);
-    log.seek(SeekFrom::Start(start)).and_then(|_| log.read_to_end(&mut tail)).ok()?;
+    let (_, tail) = read_tail(path).ok()?;
     let text = String::from_utf8_lossy(&tail);
     text.rsplit_once('\n')?.0.lines().rev().find_map(|line| line.split_once(": ")?.0.parse().ok())
+}
+
+/// Returns the offset and the bytes of the end of a change log.
+fn read_tail(path: &Path) -> io::Result<(u64, Vec<u8>)> {
+    let (mut log, mut tail) = (File::open(path)?, Vec::new());
+    let start = log.metadata()?.len().saturating_sub(CHANGELOG_TAIL_BYTES);
+    log.seek(SeekFrom::Start(start))?;
+    log.read_to_end(&mut tail)?;
+    Ok((start, tail))
+}
+
+/// Removes the incomplete last line that a power cut leaves in a change log. MooseFS's recovery would skip that whole log, and
+/// report success.
+pub fn drop_incomplete_lines(directory: &Path) -> io::Result<()> {
+    for path in entries(directory).filter(|name| name.starts_with("changelog")).map(|name| directory.join(name)) {
+        let (start, tail) = read_tail(&path)?;
+        let complete = tail.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1);
+        if complete < tail.len() {
+            File::options().write(true).open(&path)?.set_len(start + complete as u64)?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns the version of the newest metadata in these directories.
@@ -130,6 +150,17 @@ mod tests {
         assert_eq!(add("metadata_ml.mfs.back", &saved(10, END_MARKER)), 9);
         assert_eq!(add("metadata_ml.tmp", &saved(90, b"")), 9);
         assert_eq!(add("changelog.0.mfs", b"10: 1|ACCESS(1)\n11: 1|ACCESS(1)\n12: 1|ACC"), 11);
+    }
+
+    #[test]
+    fn only_an_incomplete_line_is_dropped() {
+        let top = tempfile::tempdir().unwrap();
+        let (log, whole) = (top.path().join("changelog.0.mfs"), "10: 1|ACCESS(1)\n");
+        for (before, after) in [(whole.to_owned(), whole), (format!("{whole}11: 1|ACC\0\0"), whole), ("10: 1".to_owned(), "")] {
+            fs::write(&log, before).unwrap();
+            drop_incomplete_lines(top.path()).unwrap();
+            assert_eq!(fs::read_to_string(&log).unwrap(), after);
+        }
     }
 
     #[test]

@@ -231,15 +231,17 @@ impl Node<'_> {
     }
 
     /// Returns why the master must not start from the metadata that it has. A server that has left the cluster is not asked.
-    fn obstacle(&self, own: u64) -> Option<String> {
-        let (here, parts) = (self.here, self.pool.parts.iter());
+    fn obstacle(&self) -> Option<String> {
+        let (here, parts, meta) = (self.here, self.pool.parts.iter(), metadata_dir(self.part));
+        // A master reads no change log if this file exists, so a recovery counts only for what it has put there.
+        let saved = metadata::last_saved(&meta.join(METADATA));
         let servers: BTreeSet<_> = parts.map(|part| &part.server).filter(|server| here.address(server).is_ok()).collect();
         let ask = |server: &Name| match server == here.server {
             true => Some(metadata::newest(&metalogger_dirs(here, self.pool))),
             false => here.connect(server, self.master.loggers).and_then(metadata::read_version).ok(),
         };
         let others: Vec<_> = servers.into_iter().map(|server| (server, ask(server))).collect();
-        metadata::obstacle(own, metadata_dir(self.part).join(METADATA).exists(), &others)
+        metadata::obstacle(saved.unwrap_or_else(|| metadata::version(&meta)), saved.is_some(), &others)
     }
 
     /// Ensures that the master is running if it may, and returns its report.
@@ -255,11 +257,11 @@ impl Node<'_> {
             return self.kill_master().map(|()| PartReport { disk_unusable: true, ..stopped("its disk is full") });
         }
         let mut command = self.configure_master(&daemon)?;
-        if !daemon.is_running()
-            && !restore.is_running()
-            && let Some(why) = self.obstacle(metadata::version(&meta))
-        {
-            return Ok(stopped(&why));
+        if !daemon.is_running() && !restore.is_running() {
+            if let Some(why) = self.obstacle() {
+                return Ok(stopped(&why));
+            }
+            metadata::drop_incomplete_lines(&meta)?;
         }
         if !daemon.is_running() && (restore.is_running() || !meta.join(METADATA).exists()) {
             restore.ensure(command.arg("restore"))?;

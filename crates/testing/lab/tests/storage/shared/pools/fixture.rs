@@ -18,6 +18,10 @@ const FILES: &str = "/run/roost/mounts/tank/files";
 const WRITER: &str = r#"failed=; while sleep 0.5; do read id </proc/sys/kernel/random/uuid
 if echo $id | dd of="$0/$id" conv=fsync 2>/dev/null; then echo $id; rm -f $failed 2>/dev/null && failed=
 else failed="$failed $0/$id"; fi; done"#;
+/// Checks and mounts a disk. It waits until the last boot has released the disk, because the mount would otherwise share its failed
+/// file system.
+const CHECK_AND_MOUNT: &str = r#"while losetup -j "$0.img" | grep -q .; do sleep 0.2; done
+e2fsck -fy "$0.img" || test $? = 1; mount -o loop "$0.img" "$0""#;
 /// How long a pool may stay healthy while a write hangs. Its own test runs every 20 s, and may take 15 s.
 const DETECTION_TIME: Duration = Duration::from_secs(50);
 /// The timeout for restoring the missing copies, and for reading all files.
@@ -40,7 +44,11 @@ fn run_for_disk(lab: &Lab, part: &Part, script: &str) {
 /// Mounts a new ext4 file system on a server, and returns the directory for a part on it.
 fn make_disk(lab: &Lab, server: &str, number: usize) -> Part {
     let part: Part = format!("{server}:{}/disk{number}/part", lab.files().display()).parse().unwrap();
-    run_for_disk(lab, &part, r#"truncate -s 4G "$0.img"; mkfs.ext4 -q -m 0 "$0.img"; mkdir "$0"; mount -o loop "$0.img" "$0""#);
+    run_for_disk(
+        lab,
+        &part,
+        r#"truncate -s 4G "$0.img"; mkfs.ext4 -q -m 0 -N 20000 "$0.img"; mkdir "$0"; mount -o loop "$0.img" "$0""#,
+    );
     part
 }
 
@@ -189,6 +197,10 @@ impl Fixture {
         self.on_disk(part, &format!(r#"{most}; cat /dev/zero >>"$0/padding" || true"#));
     }
 
+    pub fn use_all_inodes(&self, part: &Part) {
+        self.on_disk(part, r#"mkdir "$0/many"; cd "$0/many"; ! seq 30000 | xargs touch 2>/dev/null"#);
+    }
+
     pub fn empty_disk(&self, part: &Part) {
         self.on_disk(part, r#"rm "$0/padding""#);
     }
@@ -197,14 +209,17 @@ impl Fixture {
         self.lab.sandbox(&["kill", server]).run().assert_code(0);
     }
 
-    /// Starts a server, and checks and mounts its disks. Each is first released by the server's last boot, because a mount would
-    /// otherwise share its failed file system.
+    /// Runs a script on the disk of a server that is off.
+    pub fn edit_disk(&self, part: &Part, script: &str) {
+        let elsewhere = Part { server: CLIENT.parse().unwrap(), ..part.clone() };
+        run_for_disk(&self.lab, &elsewhere, &format!(r#"{CHECK_AND_MOUNT}; {script}; umount "$0""#));
+    }
+
+    /// Starts a server, and mounts its disks.
     pub fn power_on(&self, server: &str) {
         self.lab.sandbox(&["start", server]).run().assert_code(0);
-        let released = r#"while losetup -j "$0.img" | grep -q .; do sleep 0.2; done"#;
-        let script = format!(r#"{released}; e2fsck -fy "$0.img" || test $? = 1; mount -o loop "$0.img" "$0""#);
         for disk in self.disks.iter().filter(|disk| disk.server.as_str() == server) {
-            run_for_disk(&self.lab, disk, &script);
+            run_for_disk(&self.lab, disk, CHECK_AND_MOUNT);
         }
     }
 

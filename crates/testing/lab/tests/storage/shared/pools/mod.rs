@@ -117,3 +117,51 @@ fn a_moosefs_master_with_a_failed_disk_stops_and_forgets_no_file() {
     pool.assert_nothing_lost("s1", 0);
     assert_eq!(pool.spec().parts.len(), 3, "the former master's part stays");
 }
+
+#[test]
+#[ignore = "long: waits for a pool to heal"]
+fn a_moosefs_master_recovers_from_a_change_log_with_an_incomplete_line() {
+    let pool = &Fixture::new("moosefs");
+    let master = pool.spec().parts.remove(0);
+    pool.power_off("s3");
+    pool.edit_disk(&master, r#"printf '9999: 1|CREA\0\0' >>"$0/part/meta/changelog.0.mfs""#);
+    pool.power_on("s3");
+    pool.settle();
+    pool.wait_for_writes(3);
+    pool.assert_nothing_lost("s1", 0);
+    assert_eq!(pool.spec().master_part(), Some(&master), "no promotion was needed");
+}
+
+#[test]
+#[ignore = "long: copies from a busy pool"]
+fn a_backup_keeps_a_file_that_other_servers_replace_all_the_time() {
+    let pool = &Fixture::new("gluster");
+    let (lab, volume) = (&pool.lab, "/run/roost/mounts/tank/.volumes/spool");
+    ok(lab, "volume add spool --source tank");
+    let script = r#"cd "$0"; while sleep 0.05; do n=$((n + 1)); mkdir $1-$n; echo $n >$1-$n/a; rm -rf $1-$((n - 6))
+        echo $n >$1.new; mv $1.new $1; done"#;
+    let _writers = ["s3", "s4"].map(|server| lab.exec_on(server, &["sh", "-c", script, volume, server]).start());
+    eventually(TIMEOUT, "both have written", || {
+        lab.exec_on("s1", &["sh", "-c", r#"cat "$0/s3" "$0/s4""#, volume]).run().code == 0
+    });
+    let top = lab.files().display();
+    std::fs::write(lab.files().join("passphrase"), "correct horse battery").unwrap();
+    ok(lab, &format!("backup add volume/spool --paused --to {top}/repository --passphrase-file {top}/passphrase"));
+    for copy in ["first", "second", "third"] {
+        ok(lab, "backup run spool");
+        ok(lab, &format!("backup restore spool --as {copy}"));
+        let restored = lab.servers().into_iter().map(|server| crate::volume_dir(lab, &server, copy)).find(|path| path.exists());
+        assert!(["s3", "s4"].iter().all(|file| restored.as_ref().unwrap().join(file).exists()), "{copy}");
+    }
+}
+
+#[test]
+#[ignore = "long: waits for GlusterFS's test of its disks"]
+fn a_gluster_pool_without_free_inodes_stays_readable() {
+    let pool = &Fixture::new("gluster");
+    pool.spec().parts.iter().for_each(|part| pool.use_all_inodes(part));
+    pool.wait_for("the lack is named", |health| health.fix.as_ref().is_some_and(|fix| fix.contains("inodes")));
+    // A brick first tests its disk 30 s after its start.
+    std::thread::sleep(std::time::Duration::from_secs(35));
+    pool.assert_nothing_lost("s1", 0);
+}

@@ -84,7 +84,7 @@ impl History {
             Step::Drain if self.is_on(&server) => self.drain(&server),
             Step::PowerCut if may_fail => self.cut_power(&server),
             Step::BlockPorts if may_fail => self.block_ports(&server),
-            Step::ReadOnlyDisk if may_fail && self.has_working_peer(&server) => {
+            Step::ReadOnlyDisk if may_fail && self.has_working_peer(&server) && self.copies_new_files() => {
                 self.pool.fail_disk(&part);
                 self.pool.wait_for_problem(&[&part.path, "its disk has failed"]);
                 self.faults.insert(server, Fault::ReadOnlyDisk);
@@ -114,6 +114,11 @@ impl History {
     fn has_working_peer(&self, server: &str) -> bool {
         let is_peer = |part: &PartHealth| part.server.as_str() != server && !self.faults.contains_key(part.server.as_str());
         self.pool.health().parts.iter().any(|part| is_peer(part) && part.fault.is_none())
+    }
+
+    /// Whether new files get a second copy. MooseFS acknowledges a file that only one disk has, before that disk has flushed it.
+    fn copies_new_files(&self) -> bool {
+        self.pool.spec().kind == PoolType::Gluster || self.pool.health().pending == 0
     }
 
     fn try_change(&self, line: &str) -> bool {
