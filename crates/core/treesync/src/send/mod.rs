@@ -16,12 +16,16 @@ use std::{
     collections::HashMap,
     fs::{self, Metadata},
     io::{self, Read, Write},
+    ops::ControlFlow,
     os::unix::{ffi::OsStringExt as _, fs::MetadataExt as _},
     path::Path,
+    time::Duration,
 };
 
 /// How often a file that is replaced while it is read is visited in one round.
-const MAX_VISITS: usize = 50;
+const MAX_VISITS: u32 = 50;
+/// How much longer each pause between those visits is. In sum they outlast the time for which a client caches a removed file.
+const REVISIT_DELAY_STEP: Duration = Duration::from_millis(3);
 
 /// The number of bytes compared between two progress signals.
 const PROGRESS_INTERVAL_BYTES: u64 = 4 << 20;
@@ -146,33 +150,39 @@ impl Walk<'_> {
     fn visit(&mut self, name: FileName, path: &Path, known: &mut Entries, below: Candidates) -> io::Result<()> {
         let mut old = known.remove(&name);
         self.path.push(name.clone());
-        let node = self.visit_current(path, &mut old, below)?;
+        let node = match self.visit_unless_directory(path, &mut old)? {
+            ControlFlow::Break(node) => node,
+            ControlFlow::Continue(()) => self.visit_directory(path, &mut old, below)?,
+        };
         self.remove(&mut old)?;
         self.path.pop();
         known.extend(node.map(|node| (name, node)));
         Ok(())
     }
 
-    /// Visits the entry that has this path now. A file that is replaced while it is read is visited again, so that a program which
-    /// saves by renaming never appears to have no file.
-    fn visit_current(&mut self, path: &Path, old: &mut Option<Node>, below: Candidates) -> io::Result<Option<Node>> {
-        for _ in 0..MAX_VISITS {
+    /// Visits the entry that has this path now, unless it is a directory. A file that is replaced while it is read is visited again,
+    /// so that a program which saves by renaming never appears to have no file.
+    ///
+    /// It is not inlined, so that its variables take no stack while the directories below are visited.
+    #[inline(never)]
+    fn visit_unless_directory(&mut self, path: &Path, old: &mut Option<Node>) -> io::Result<ControlFlow<Option<Node>>> {
+        for visit in 0..MAX_VISITS {
             let stat = match fs::symlink_metadata(path) {
                 Err(error) if is_stale(&error) => continue,
                 found => unless_gone(found)?,
             };
-            let node = match stat {
-                Some(stat) if stat.is_dir() => return self.visit_directory(path, old, below),
-                Some(stat) => self.visit_leaf(path, &stat, old)?,
-                None => return Ok(None),
-            };
-            if node.is_some() {
-                return Ok(node);
+            match stat {
+                Some(stat) if stat.is_dir() => return Ok(ControlFlow::Continue(())),
+                Some(stat) => match self.visit_leaf(path, &stat, old)? {
+                    None => std::thread::sleep(REVISIT_DELAY_STEP * visit),
+                    node => return Ok(ControlFlow::Break(node)),
+                },
+                None => return Ok(ControlFlow::Break(None)),
             }
         }
         // The entries of a directory that another client has removed stay stale.
         let exists = unless_gone(fs::symlink_metadata(path))?.is_some();
-        if exists { Err(io::Error::other("it is replaced faster than it can be read")) } else { Ok(None) }
+        if exists { Err(io::Error::other("it is replaced faster than it can be read")) } else { Ok(ControlFlow::Break(None)) }
     }
 
     fn visit_directory(&mut self, path: &Path, old: &mut Option<Node>, mut candidates: Candidates) -> io::Result<Option<Node>> {
