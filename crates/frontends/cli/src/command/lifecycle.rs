@@ -173,7 +173,7 @@ async fn apply_action(client: &Client, order: &BatchAction<'_>, change: &ChangeA
         let order = format!("{}/{}{query}", container_path(target), verb.as_str());
         if change.dry_run {
             all.record_code(send_dry_run(client, Route::post(&order), &()).await)?;
-        } else if let Some(Some(before)) = all.record(send_action(client, target, &order).await)? {
+        } else if let Some(Some(before)) = all.record(send_action(client, target, verb, &order).await)? {
             told.push((target, before));
         }
     }
@@ -202,10 +202,11 @@ async fn apply_action(client: &Client, order: &BatchAction<'_>, change: &ChangeA
 
 /// Posts the action for one container to the API path `order`. Returns the container's previous state, or `None` if nothing
 /// changed and there is nothing to wait for.
-async fn send_action(client: &Client, target: &str, order: &str) -> Result<Option<ContainerView>> {
+async fn send_action(client: &Client, target: &str, verb: Action, order: &str) -> Result<Option<ContainerView>> {
     let before: ContainerView = client.get(&container_path(target)).await?;
     let changed: ChangeSummary = client.send(Method::POST, order, &()).await?;
-    Ok(Some(before).filter(|_| !changed.unchanged))
+    let is_unfinished = matches!(verb, Action::Stop) && before.phase == Some(Phase::Stopping);
+    Ok(Some(before).filter(|_| !changed.unchanged || is_unfinished))
 }
 
 /// Returns an in-progress status with `word` as its label.

@@ -38,14 +38,19 @@ impl Containers {
         self.cluster.transact(actor, dry_run, |txn| stage_edit(txn, "start", target, start)).await
     }
 
-    /// Stops a container. `grace` overrides the time after which it is killed.
+    /// Stops a container. `grace` overrides the time after which it is killed, also if an earlier stop is in progress.
     pub async fn stop(&self, actor: &Actor, target: &Target, grace: Option<Span>, dry_run: bool) -> Result<ChangeSummary> {
-        let stop = |spec: &mut ContainerSpec| {
-            if spec.power != Power::Off {
-                (spec.power, spec.grace) = (Power::Off, grace);
-            }
-        };
-        self.cluster.transact(actor, dry_run, |txn| stage_edit(txn, "stop", target, stop)).await
+        let stopped = self.cluster.transact(actor, dry_run, |txn| {
+            let state = txn.state();
+            let mut reports = state.placements_named(&target.name).filter_map(|(_, placement)| state.report_of(placement));
+            let is_shortened = grace.is_some() && reports.any(|report| matches!(report.phase, Phase::Running | Phase::Stopping));
+            stage_edit(txn, "stop", target, |spec| {
+                if spec.power != Power::Off || is_shortened {
+                    (spec.power, spec.grace) = (Power::Off, grace);
+                }
+            })
+        });
+        stopped.await
     }
 
     /// Restarts a container. `grace` overrides the time after which its current run is killed.
