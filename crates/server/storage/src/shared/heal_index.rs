@@ -41,7 +41,8 @@ pub fn outdated(brick: &Path, names: &[String]) -> io::Result<BTreeSet<usize>> {
     Ok(found)
 }
 
-fn handle(brick: &Path, id: &str) -> io::Result<PathBuf> {
+/// Returns the path of the handle of the file or directory with this id.
+pub fn handle(brick: &Path, id: &str) -> io::Result<PathBuf> {
     let (first, second) = id.get(..2).zip(id.get(2..4)).ok_or(io::ErrorKind::NotFound)?;
     Ok(brick.join(".glusterfs").join(first).join(second).join(id))
 }

@@ -4,6 +4,7 @@
 //! *Invariant:* no thread of the agent accesses a mounted source, because that can hang. A worker process does so instead, and is
 //! killed on timeout.
 
+mod brick_handles;
 mod check;
 mod context;
 mod daemon;

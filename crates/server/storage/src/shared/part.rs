@@ -25,6 +25,8 @@ pub const CLAIM_FILE: &str = ".roost-claim";
 const FORMATTED_FILE: &str = ".roost-part";
 /// The file in a pool's directory that holds its [`Membership`].
 const MEMBERSHIP_FILE: &str = ".roost-pool";
+/// The free space, in bytes, below which a disk counts as full.
+const MIN_FREE_BYTES: u64 = 32 << 20;
 
 /// The fault of each directory whose disk refuses writes, by its path.
 pub type FailedDisks = BTreeMap<String, String>;
@@ -51,6 +53,13 @@ pub fn is_formatted(here: Context<'_>, part: &Part) -> bool {
 /// Whether a directory has ever been formatted as a part of a pool.
 pub fn has_been_used(path: &Path) -> bool {
     path.join(FORMATTED_FILE).exists()
+}
+
+/// Whether a part's disk has almost no free bytes, or no free inodes.
+pub fn lacks_space(part: &Part) -> bool {
+    nix::sys::statvfs::statvfs(part.path.as_str()).is_ok_and(|room| {
+        room.blocks_free() * room.fragment_size() < MIN_FREE_BYTES || (room.files() > 0 && room.files_free() == 0)
+    })
 }
 
 /// Returns the pool that a directory is, or was, a part of.

@@ -1,6 +1,7 @@
 //! The `roost mount-worker` process, which performs one file system operation that can hang on a storage server.
 
 use super::{
+    brick_handles,
     check::check,
     context::{create_private_dir, entries, remove},
     dht_layout::LayoutChange,
@@ -90,6 +91,11 @@ pub enum Operation {
         value: String,
     },
     LayOut(LayoutChange),
+    /// Restores the missing handles of a GlusterFS brick, and then removes the file `due`.
+    RestoreHandles {
+        brick: PathBuf,
+        due: PathBuf,
+    },
     Create {
         root: PathBuf,
         volume: String,
@@ -159,6 +165,11 @@ fn execute(operation: Operation) -> io::Result<Value> {
         Operation::Unmount { at, force } => unmount(&at, force)?,
         Operation::SetAttribute { path, key, value } => xattr::set(path, key, value.as_bytes())?,
         Operation::LayOut(change) => change.apply(VOLUMES)?,
+        Operation::RestoreHandles { brick, due } => {
+            // The files from the time in which the disk was full must be older than the limit.
+            std::thread::sleep(Duration::from_secs(3));
+            brick_handles::restore(&brick, (base::env::now_millis() / 1000).cast_signed() - 1).and_then(|()| remove(&due))?;
+        }
         Operation::Create { root, volume, storage } => create(&root, &volume, &storage)?,
         Operation::Bind { root, volume, at } => bind(&root, volume.as_deref(), &at)?,
         Operation::Destroy { root, volume } => {

@@ -113,8 +113,21 @@ fn ensure_brick(here: Context<'_>, pool: &Pool, index: usize) -> io::Result<Part
     healer.restart_with("vol", &volfile::self_heal_daemon(here, pool, index))?;
     healer.ensure(internal_client(&healer, "--client-pid=-6").args(["--process-name", "glustershd"]))?;
     fix_layout::ensure(here, pool, index)?;
+    restore_handles_after_full_disk(here, part)?;
     let pending = heal_index::pending(Path::new(&directory)).take(PENDING_MAX).count();
     Ok(PartReport { pending: pending as u64, ..PartReport::default() })
+}
+
+fn restore_handles_after_full_disk(here: Context<'_>, part: &Part) -> io::Result<()> {
+    let repair = part::daemon(here, "handles", part);
+    let due = repair.file("due");
+    if part::lacks_space(part) {
+        repair.kill().and_then(|()| fs::write(due, ""))
+    } else if due.exists() {
+        repair.ensure(&mut worker::command(&Operation::RestoreHandles { brick: volfile::directory(part).into(), due })?)
+    } else {
+        Ok(())
+    }
 }
 
 /// Renames the brick of a directory that is taken back, so that the new brick starts empty. Nothing records the changes that the

@@ -40,8 +40,6 @@ const METADATA_IN_USE: &str = "metadata.mfs.back";
 const METADATA_COPY: &str = "metadata_ml.mfs.back";
 /// The file in a pool's run directory that holds its number of replicas.
 const GOAL_FILE: &str = "goal";
-/// The free space, in bytes, below which a master or metalogger is stopped. Both would go on without logging their changes.
-const MIN_FREE_BYTES: u64 = 32 << 20;
 
 /// The in-memory state of a MooseFS pool on this server.
 #[derive(Default)]
@@ -86,6 +84,8 @@ impl Moosefs {
         let mut reports = part::serve_all(here, pool, failed, |index| {
             let node = Node { here, pool, part: &pool.parts[index], master, leader };
             part::open(here, node.part, || node.format())?;
+            // A chunk server gives up a disk on which it has had errors, and takes it again when it is reloaded.
+            node.daemon("chunks").reload_with("space", if node.lacks_space() { "full" } else { "free" })?;
             let report = if node.is_master() { node.ensure_master(&mut is_provisional) } else { node.ensure_metalogger() }?;
             if report.orphaned.is_none() {
                 node.ensure_chunk_server()?;
@@ -221,8 +221,9 @@ impl Node<'_> {
         Ok(format!("MASTER_HOST = {master}\nMASTER_PORT = {port}\nBIND_HOST = {own}\nMASTER_RECONNECTION_DELAY = 1\n"))
     }
 
+    /// Whether the part's master or metalogger must be stopped. Both would go on without logging their changes.
     fn lacks_space(&self) -> bool {
-        base::disk::free_bytes(Path::new(&self.part.path)).is_ok_and(|free| free < MIN_FREE_BYTES)
+        part::lacks_space(self.part)
     }
 
     /// Kills the master of this part, if it has one. Its change log is flushed with each change, so it has nothing to save.
