@@ -23,8 +23,8 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Value, to_value};
 use std::{
     fs::{self, File},
-    io,
-    os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown},
+    io::{self, Write as _},
+    os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, chown},
     path::{Path, PathBuf},
     process::Command,
     time::Duration,
@@ -143,9 +143,7 @@ pub fn main() -> u8 {
     let operation = model::json::from_str(&std::env::args().next_back().unwrap_or_default());
     let outcome = operation.map_err(io::Error::from).and_then(execute).map_err(subprocess::to_api_error);
     u8::from(
-        serde_json::to_writer(io::stdout(), &outcome)
-            .and_then(|()| io::Write::flush(&mut io::stdout()).map_err(serde_json::Error::io))
-            .is_err(),
+        serde_json::to_writer(io::stdout(), &outcome).and_then(|()| io::stdout().flush().map_err(serde_json::Error::io)).is_err(),
     )
 }
 
@@ -226,11 +224,19 @@ fn test_pool(root: &Path, client: &str, has_trash: bool) -> io::Result<Option<Wr
     // one name for a split brain, which fails every later access.
     let prefix = format!("{WRITE_TEST}.{client}.");
     for left in entries(Path::new(".")).filter(|name| name.starts_with(&prefix)) {
-        let _ = fs::remove_file(left);
+        let _ = remove_test_file(&left);
     }
+    let name = format!("{prefix}{:x}", base::env::seed());
+    let flush = |mut file: File| file.write_all(b"test\n").and_then(|()| file.sync_data());
     // Any error counts, because a client's write would get it too.
-    let failed = base::disk::try_write(Path::new("."), &format!("{prefix}{:x}", base::env::seed())).err();
+    let failed = File::create_new(&name).and_then(flush).and(remove_test_file(&name)).err();
     Ok(failed.map(|error| write_fault(&error).unwrap_or_else(|| WriteFault::Refused(error.to_string()))))
+}
+
+/// Empties and removes a file. MooseFS's client may hold a file on after a failed write, and its chunk would then count as lost.
+fn remove_test_file(name: &str) -> io::Result<()> {
+    let _ = File::options().write(true).truncate(true).custom_flags(OFlag::O_NOFOLLOW.bits()).open(name);
+    fs::remove_file(name)
 }
 
 fn unmount(at: &Path, force: bool) -> io::Result<()> {

@@ -111,15 +111,13 @@ fn both_kinds_of_containers_write_through_a_restart_of_the_shares_server() {
     fault(lab, "start", "s2");
     wait_for_health(lab, "media", is_healthy);
     KINDS.into_iter().for_each(|kind| assert_keeps_writing(lab, kind));
-    // A system container can be removed while it waits for the share.
+    // The mount is aborted once no container needs it, so both can be removed while they wait for the share.
     fault(lab, "cut", "s2");
     wait_for_health(lab, "media", |health| health.mounted.is_empty());
-    ok(lab, "rm -f system");
+    lab.command(&words("rm -f app system")).timeout(TIMEOUT * 2).run().assert_code(0);
     lab::eventually(TIMEOUT, "bindfs has ended", || {
         lab.processes("s1").iter().all(|process| process.argv.first().is_none_or(|program| !program.ends_with("/bindfs")))
     });
-    fault(lab, "heal", "s2");
-    assert_keeps_writing(lab, "app");
 }
 
 /// Waits for further writes of a container. Asserts that it has run all along, that no write has failed, and that each file is on the

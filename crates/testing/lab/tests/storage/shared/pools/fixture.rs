@@ -14,9 +14,9 @@ pub const HOSTS: [&str; 3] = ["s3", "s4", "s5"];
 const CLIENT: &str = "s2";
 /// The writer's directory. It exists only in the pool, so a write fails while the pool is not mounted.
 const FILES: &str = "/run/roost/mounts/tank/files";
-/// Prints the name of each flushed file. It deletes the others, because a fault may have left them damaged.
+/// Prints the name of each flushed file. It empties and deletes the others, because a fault may have left them damaged.
 const WRITER: &str = r#"failed=; while sleep 0.5; do read id </proc/sys/kernel/random/uuid
-if echo $id | dd of="$0/$id" conv=fsync 2>/dev/null; then echo $id; rm -f $failed 2>/dev/null && failed=
+if echo $id | dd of="$0/$id" conv=fsync 2>/dev/null; then echo $id; truncate -cs 0 $failed 2>/dev/null; rm -f $failed 2>/dev/null && failed=
 else failed="$failed $0/$id"; fi; done"#;
 /// Checks and mounts a disk. It waits until the last boot has released the disk, because the mount would otherwise share its failed
 /// file system.
@@ -131,6 +131,10 @@ impl Fixture {
         let begun = base::env::instant();
         loop {
             let health = self.health();
+            if health.damaged > 0 {
+                // A check that has met a fault leaves a damaged file, which was never flushed.
+                self.lab.exec_on(CLIENT, &["sh", "-c", r#"timeout 10 truncate -cs 0 "$0"/check-*"#, FILES]).run();
+            }
             if health.settled && health.state == StorageState::Healthy {
                 return;
             }
