@@ -118,6 +118,8 @@ fn both_kinds_of_containers_write_through_a_restart_of_the_shares_server() {
     lab::eventually(TIMEOUT, "bindfs has ended", || {
         lab.processes("s1").iter().all(|process| process.argv.first().is_none_or(|program| !program.ends_with("/bindfs")))
     });
+    fault(lab, "heal", "s2");
+    wait_for_health(lab, "media", is_healthy);
 }
 
 /// Waits for further writes of a container. Asserts that it has run all along, that no write has failed, and that each file is on the
