@@ -119,6 +119,7 @@ fn both_kinds_of_containers_write_through_a_restart_of_the_shares_server() {
         lab.processes("s1").iter().all(|process| process.argv.first().is_none_or(|program| !program.ends_with("/bindfs")))
     });
     fault(lab, "heal", "s2");
+    ok(lab, "unshare media s1");
     wait_for_health(lab, "media", is_healthy);
 }
 
