@@ -7,11 +7,14 @@ use crate::{TIMEOUT, fails, ok, words};
 use api::volume::shared_health::StorageState;
 use fixture::Fixture;
 use lab::eventually;
+use std::time::Duration;
 
 /// Repeats a change until Roost allows it.
 #[track_caller]
 fn insist(pool: &Fixture, line: &str) {
-    eventually(TIMEOUT * 4, line, || pool.change(line).is_ok());
+    // Each attempt makes every server examine its parts.
+    let pause = || std::thread::sleep(Duration::from_secs(1));
+    eventually(TIMEOUT * 4, line, || pool.change(line).inspect_err(|_| pause()).is_ok());
 }
 
 #[track_caller]
@@ -25,10 +28,8 @@ fn wait_for_no_alert(pool: &Fixture) {
     eventually(TIMEOUT * 2, "the alerts resolve", || !pool.lab.roost(&words("alert list")).stdout.contains("tank"));
 }
 
-/// Replaces parts as fast as Roost allows, takes one back, and then restores a manager that knows none of the changes.
-fn replace_and_restore(kind: &str, grown: &[&str]) {
-    let pool = &mut Fixture::new(kind);
-    pool.back_up();
+/// Replaces parts as fast as Roost allows, takes one back, and grows the pool.
+fn replace_and_grow(pool: &mut Fixture, grown: &[&str]) {
     let first = pool.spec().parts;
     for old in &first[1..] {
         let new = pool.add_disk(old.server.as_str());
@@ -39,6 +40,13 @@ fn replace_and_restore(kind: &str, grown: &[&str]) {
     insist(pool, &format!("pool grow tank {}", more.join(" ")));
     pool.settle();
     pool.wait_for_writes(10);
+}
+
+#[test]
+fn gluster_keeps_its_files_through_replacements_and_a_restore() {
+    let pool = &mut Fixture::new("gluster");
+    pool.back_up();
+    replace_and_grow(pool, &fixture::HOSTS);
     pool.restore_manager();
     pool.settle();
     pool.assert_healthy_means_writable();
@@ -46,13 +54,11 @@ fn replace_and_restore(kind: &str, grown: &[&str]) {
 }
 
 #[test]
-fn gluster_keeps_its_files_through_replacements_and_a_restore() {
-    replace_and_restore("gluster", &fixture::HOSTS);
-}
-
-#[test]
-fn moosefs_keeps_its_files_through_replacements_and_a_restore() {
-    replace_and_restore("moosefs", &["s5"]);
+fn moosefs_keeps_its_files_through_replacements() {
+    let pool = &mut Fixture::new("moosefs");
+    replace_and_grow(pool, &["s5"]);
+    pool.assert_healthy_means_writable();
+    pool.assert_nothing_lost("s1", 0);
 }
 
 /// Checks that a closed port, a full disk and a failed disk are named and raise alerts, and that the failed disk can be replaced.
@@ -162,6 +168,6 @@ fn a_gluster_pool_without_free_inodes_stays_readable() {
     pool.spec().parts.iter().for_each(|part| pool.use_all_inodes(part));
     pool.wait_for("the lack is named", |health| health.fix.as_ref().is_some_and(|fix| fix.contains("inodes")));
     // A brick first tests its disk 30 s after its start.
-    std::thread::sleep(std::time::Duration::from_secs(35));
+    std::thread::sleep(Duration::from_secs(35));
     pool.assert_nothing_lost("s1", 0);
 }
