@@ -6,6 +6,7 @@ pub mod inspect;
 mod live_limits;
 mod restarts;
 pub mod shim_client;
+mod stop;
 
 use crate::{
     Error, Options, Result,
@@ -20,29 +21,20 @@ use crate::{
     rootfs,
     security::protected_binary::ShimProgram,
     shim::control::{Request, Response},
-    sys, termination_log,
+    termination_log,
 };
 use base::sync::IgnorePoison as _;
 use driver::runtime::{PodChanged, PodRun, PodState, PodStatus};
 use model::{InstanceId, primitives::quantity::Span, spec::ContainerKind};
-use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use std::{
     collections::{BTreeMap, HashMap},
     fs,
-    os::{
-        fd::{AsFd as _, OwnedFd},
-        unix::net::UnixStream,
-    },
+    os::{fd::OwnedFd, unix::net::UnixStream},
     path::{Path, PathBuf},
     process::Stdio,
     sync::{Arc, Mutex},
-    time::Duration,
 };
 
-/// How long after a stop's grace period the agent waits for the shim before it kills the pod's remaining processes itself.
-const KILL_SLACK: Duration = Duration::from_secs(10);
-/// How long to wait for a shim to exit after its pod has stopped, in milliseconds.
-const SHIM_EXIT_TIMEOUT_MS: i32 = 2_000;
 /// The status message for a pod whose shim is running but does not respond.
 const SHIM_UNRESPONSIVE: &str = "the pod's shim does not respond";
 
@@ -191,18 +183,6 @@ impl Engine {
     pub fn persistent_files(&self, id: InstanceId, container: &model::Name) -> Vec<(&'static str, PathBuf)> {
         let paths = self.inner.paths(id).container(container);
         vec![(driver::runtime::WRITABLE_LAYER, paths.upper()), ("host name", paths.last_hostname())]
-    }
-
-    /// Stops the pod and waits until it is gone.
-    pub fn stop(&self, id: InstanceId, grace: Span) -> Result<PodStatus> {
-        let lock = self.inner.lock(id);
-        if lock.try_lock().is_err() {
-            // Another stop may hold the lock until its later deadline. The shim keeps the earlier one.
-            let _ = self.inner.request(id, &Request::Stop(grace.0));
-        }
-        let _held = lock.lock().ignore_poison();
-        self.inner.stop(id, grace)?;
-        Ok(self.inner.exit_status_locked(id))
     }
 
     /// Kills the pod and removes its cgroups, mounts and directories.
@@ -385,35 +365,6 @@ impl EngineState {
             Started::Failed(refusal) if refusal.passes => Err(Error::Retryable(refusal.message)),
             Started::Failed(refusal) => Err(Error::StartFailed(refusal)),
         }
-    }
-
-    /// Stops the pod and ensures that none of its processes is left.
-    fn stop(&self, id: InstanceId, grace: Span) -> Result<()> {
-        let Ok(connection) = self.connect(id) else {
-            // There is no shim, but a killed shim may have left processes behind.
-            return self.layout.kill(&self.cgroup(id));
-        };
-        let shim = getsockopt(&connection, PeerCredentials).map(|c| c.pid()).map_err(|e| Error::call("find the shim", e))?;
-        let process = sys::pidfd(shim);
-        let timeout = grace.duration() + KILL_SLACK;
-        let millis = i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX);
-        match send_request(connection, &Request::Stop(grace.0)) {
-            Ok((connection, _)) if sys::wait_readable(connection.as_fd(), millis)? => return Ok(()),
-            // The program and its shim exited before the shim could respond.
-            Err(_)
-                if process.as_ref().map_or(Ok(true), |process| sys::wait_readable(process.as_fd(), SHIM_EXIT_TIMEOUT_MS))? =>
-            {
-                return self.layout.kill(&self.cgroup(id));
-            }
-            _ => {}
-        }
-        // This should not happen: the shim failed to stop the pod or is unresponsive. Kill it and clean up in its place.
-        tracing::warn!(%id, "a shim did not stop its pod in time");
-        if let Ok(process) = process {
-            sys::pidfd_signal(process.as_fd(), libc::SIGKILL)?;
-        }
-        self.recover_killed_shim(id);
-        Ok(())
     }
 
     /// Removes what a stopped pod leaves behind: its processes and cgroups, its mounts in the agent's mount namespace, and its
