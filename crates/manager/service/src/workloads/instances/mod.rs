@@ -129,7 +129,12 @@ impl Instances {
         if target.slot.is_none() || !query.previous && (query.follow || is_there()) {
             return self.locate(target, "logs");
         }
-        match self.find_previous_instance(&state, target).await {
+        let removed = self.find_previous_instance(&state, target).await;
+        let is_newer = |stopping: &&Placement| query.previous && removed.as_ref().is_none_or(|(_, id)| stopping.id > *id);
+        if let Some(stopping) = replaced_instance(&state, target).filter(is_newer) {
+            return Ok(Destination::new(&stopping.server, stopping.id, "logs"));
+        }
+        match removed {
             Some((server, id)) => Ok(Destination { server, path: format!("{}/{id}/logs", path::PREVIOUS_LOGS), template: None }),
             None if query.previous => Err(Error::not_found(format!("no log is kept of an earlier instance of {target}"))),
             None => self.locate(target, "logs"),
@@ -205,6 +210,14 @@ fn server_of<'a>(state: &'a ClusterState, target: &Target, id: InstanceId) -> Re
     let found = state.placements_named(&target.name).find(|(_, placement)| placement.id == id);
     let (_, placement) = found.ok_or_else(|| Error::not_found(format!("{target} has no instance with the id {id}")))?;
     check_reachable(state, target, &placement.server)
+}
+
+/// Returns the newest instance of a job's slot that has been replaced, but that its server has not removed yet.
+fn replaced_instance<'a>(state: &'a ClusterState, target: &Target) -> Option<&'a Placement> {
+    let (_, current) = resolve(state, target).ok()?;
+    let all = state.placements_of(Owner::Job(&target.name)).into_iter();
+    let earlier = all.filter(|one| one.slot == current.slot && one.id < current.id && state.report_of(one).is_some());
+    earlier.filter(|one| state.liveness(&one.server) == Liveness::Alive).max_by_key(|one| one.id)
 }
 
 fn check_reachable<'a>(state: &ClusterState, target: &Target, server: &'a Name) -> Result<&'a Name> {

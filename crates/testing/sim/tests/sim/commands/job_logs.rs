@@ -24,6 +24,8 @@ fn a_line_of_the_first_version_is_found_after_five_upgrades_on_another_server() 
         ok(lab, &format!("drain {server}"));
         for version in 2..=6 {
             ok(lab, &format!("upgradejob web --monitor 1s -- /bin/sleep {version}"));
+            // The replaced instance may still be stopping.
+            assert_eq!(texts(lab, "logs --previous web/1"), [format!("version-{}", version - 1)]);
             print(lab, "web/1", &format!("version-{version}"));
         }
         assert!(lab.pods(&server).is_empty());
@@ -37,7 +39,7 @@ fn a_line_of_the_first_version_is_found_after_five_upgrades_on_another_server() 
         assert_eq!(texts(lab, "logs web --tail 2"), all[4..]);
         assert_eq!(texts(lab, &format!("logs {server}:web")), all[..1]);
         assert_eq!(texts(lab, "logs web/1"), all[5..]);
-        eventually(TIMEOUT, "the replaced instance is removed", || texts(lab, "logs --previous web/1") == all[4..5]);
+        assert_eq!(texts(lab, "logs --previous web/1"), all[4..5]);
         assert!(texts(lab, "logs web --grep version.1").is_empty(), "the text is not a regular expression");
         fails(lab, &format!("logs web --grep {}", "x".repeat(1025)), 2, "at most 1024");
     });
