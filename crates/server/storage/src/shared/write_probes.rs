@@ -11,7 +11,7 @@ use base::disk::HANGS;
 use model::{
     Timestamp,
     problem::{Problem, ProblemCode},
-    resource::pool::PoolType,
+    resource::pool::{PoolType, REPLICA_SET_SIZE},
     volume::shared_storage::{MountState, Source, SourceReport},
 };
 use std::{
@@ -28,6 +28,8 @@ const PERIOD: Duration = Duration::from_secs(20);
 const PART_PERIOD: Duration = Duration::from_secs(4);
 /// How long a mount's failed tests are inconclusive after a change. A GlusterFS client needs three seconds to reconnect.
 const RECONNECT_TIME: Duration = Duration::from_secs(10);
+/// How long a successful test is inconclusive too, if the pool has several replica sets. A test writes to only one of them.
+const CONNECT_TIME: Duration = Duration::from_secs(4);
 
 /// The tests of one share or pool.
 #[derive(Default)]
@@ -90,7 +92,8 @@ impl WriteProbes {
             self.conditions = None;
             return;
         };
-        let since = self.unchanged_since(report);
+        let has_several_sets = pool.kind == PoolType::Gluster && pool.parts.len() > REPLICA_SET_SIZE;
+        let since = self.unchanged_since(report) + if has_several_sets { CONNECT_TIME } else { Duration::ZERO };
         if self.mount.is_due(PERIOD) || self.mount.began < Some(since) {
             let (root, client) = (here.layout.mount_point(here.name), here.server.to_string());
             self.mount.start(Operation::TestPool { root, client, has_trash: pool.kind != PoolType::Gluster });

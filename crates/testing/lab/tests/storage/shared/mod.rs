@@ -115,7 +115,7 @@ fn check_restoration(lab: &Lab) {
     move_parts("away", "moo");
     ok(lab, &format!("trash restore {} {}", entry_id(lab, "gl"), entry_id(lab, "moo")));
     for pool in POOLS {
-        wait_for_health(lab, pool, |health| health.state != StorageState::Down && health.mounted.len() == 3);
+        wait_for_health(lab, pool, |health| health.settled && health.problems.is_empty() && health.mounted.len() == 3);
         ok(lab, &format!("trash restore {}", entry_id(lab, &format!("{pool}-old"))));
         let line = format!("run --rm --server s4 -v {pool}-log:/v -v {pool}-old:/old tiny");
         assert_eq!(script(lab, &line, "cat /v/kept /old/kept"), "a\nb\n");
