@@ -24,8 +24,9 @@ fn a_line_of_the_first_version_is_found_after_five_upgrades_on_another_server() 
         ok(lab, &format!("drain {server}"));
         for version in 2..=6 {
             ok(lab, &format!("upgradejob web --monitor 1s -- /bin/sleep {version}"));
-            // The replaced instance may still be stopping.
-            assert_eq!(texts(lab, "logs --previous web/1"), [format!("version-{}", version - 1)]);
+            // The replaced instance may still be stopping. The one that the drain has started printed nothing.
+            let printed = (version > 2).then(|| format!("version-{}", version - 1));
+            assert_eq!(texts(lab, "logs --previous web/1"), Vec::from_iter(printed));
             print(lab, "web/1", &format!("version-{version}"));
         }
         assert!(lab.pods(&server).is_empty());
