@@ -152,6 +152,7 @@ fn visit_db(db: &mut Db, action: NameAction) -> Result<()> {
         engine: _,
         server: _,
         replica: _,
+        failover: _,
         image: _,
         allow: _,
         databases: _,

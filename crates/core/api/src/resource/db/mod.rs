@@ -1,10 +1,12 @@
 //! The database resource: an instance of MariaDB or PostgreSQL, with its users and an optional replica.
 
 pub(crate) mod client;
+mod failover;
 pub mod settings;
 mod tls;
 mod upgrade;
 
+pub use failover::Failover;
 pub use settings::{Limits, Settings};
 pub use tls::{DbTls, TlsMode};
 pub use upgrade::{Previous, Upgrade, UpgradeAction, UpgradePhase, Upgrades};
@@ -42,6 +44,9 @@ pub struct Db {
     /// The server of a read-only replica.
     #[serde(default)]
     pub replica: Option<Name>,
+    /// Whether the replica is synchronous, and takes over when the primary is lost. Default: `manual`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub failover: Failover,
     /// The engine's image, based on Debian, Ubuntu or Alpine. Setting another image starts an upgrade, and this field shows the
     /// old image until the upgrade is done. Default: built from Debian's packages.
     #[serde(default)]

@@ -211,6 +211,7 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
         engine,
         server: args.server,
         replica: args.replica,
+        failover: Default::default(),
         image: requested_image(args.image),
         allow: args.allow.iter().map(|range| range.0).collect(),
         databases: [args.database].into(),

@@ -77,6 +77,7 @@ pub fn database(state: &ClusterState, one: &mut ConfiguredPart, before: Option<&
         engine,
         server: state.servers.keys().next()?.clone(),
         replica: None,
+        failover: Default::default(),
         image: own_image.unwrap_or_else(|| ImageRef { name: one.part.image(), digest: None }),
         // Allow the cluster's whole address range, because the app may be recreated on any server.
         allow: vec![state.cluster.as_ref()?.range],
