@@ -45,7 +45,7 @@ pub enum TrashKind {
     Container,
     /// The files that a job's instance had written outside its volumes.
     Instance,
-    /// The data of a volume from before a restore or a move. It is also a snapshot of that volume.
+    /// The data of a volume from before a restore, a move or a fail-over. It is also a snapshot of that volume.
     Replaced,
     /// The dump of one database that was deleted from a database instance.
     Dump,

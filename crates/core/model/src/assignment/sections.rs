@@ -4,7 +4,13 @@
 //! [`AssignedSection::desired`] value.
 
 use super::Assignment;
-use crate::plan::Lease;
+use crate::{
+    plan::Lease,
+    volume::{
+        AssignedVolume,
+        database_lease::{self, DatabaseLease},
+    },
+};
 use ipnet::Ipv4Net;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -93,6 +99,21 @@ impl Assignment {
         self.sections.get(name).map(|section| &section.desired).filter(|value| !value.is_null())
     }
 
+    /// Returns the names of the volumes that have a database's lease.
+    pub fn database_volumes(&self) -> impl Iterator<Item = &String> {
+        self.section_value(database_lease::SECTION).and_then(Value::as_object).into_iter().flat_map(serde_json::Map::keys)
+    }
+
+    /// Returns the lease of the database whose data is in this volume.
+    pub fn database_lease(&self, volume: &str) -> Option<DatabaseLease> {
+        DatabaseLease::deserialize(self.section_value(database_lease::SECTION)?.get(volume)?).ok()
+    }
+
+    /// Returns the entry that has a volume's write lease: that of its database, or else its own.
+    pub fn leased_volume(&self, name: &str) -> Option<AssignedVolume> {
+        self.database_lease(name).map(|lease| lease.volume).or_else(|| self.volumes.get(name).cloned())
+    }
+
     /// Whether a section's part differs between this assignment and `other`. Generations are not compared.
     pub fn section_differs(&self, name: &str, other: &Self) -> bool {
         match name {
@@ -105,7 +126,7 @@ impl Assignment {
             }
             NAMES => self.names != other.names || self.network != other.network,
             FILES => self.given != other.given || self.keyring != other.keyring,
-            VOLUMES => self.volumes != other.volumes,
+            VOLUMES => self.volumes != other.volumes || self.section_differs(database_lease::SECTION, other),
             SHARES => self.shared != other.shared,
             IMAGES => self.image_digests() != other.image_digests(),
             _ => self.section_value(name) != other.section_value(name),

@@ -5,6 +5,7 @@
 
 pub mod agent_request;
 pub mod anonymous;
+pub mod database_lease;
 pub mod external;
 pub mod lease;
 pub mod request;

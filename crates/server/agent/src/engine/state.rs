@@ -287,6 +287,11 @@ impl State {
         self.assignment.as_ref()?.volumes.get(name)
     }
 
+    /// Returns the entry of the assignment that has a volume's write lease.
+    pub fn leased_volume(&self, name: &str) -> Option<AssignedVolume> {
+        self.assignment.as_ref()?.leased_volume(name)
+    }
+
     /// Returns whether the state of a pod's data blocks it from starting or from running, and the reason.
     pub fn volume_block(&self, id: InstanceId, now: Instant) -> Option<(Block, String)> {
         let told = self.desired(id)?;

@@ -3,7 +3,7 @@
 //!
 //! *Invariant:* what the manager assigns is never replaced, and repeating an assignment gives the same result.
 
-use crate::files::projected;
+use crate::{files::projected, volumes::gate};
 use model::{
     InstanceId,
     assignment::{Assignment, PodAssignment, ProjectedText, Route},
@@ -175,7 +175,7 @@ impl Kept<'_> {
         match offered.volumes.get(volume) {
             Some(now) => matches!(now.role, Role::Holder | Role::Shared) && before.is_none_or(|was| was.epoch == now.epoch),
             // The manager would not renew the write lease, and may have given it to another server.
-            None => before.is_none_or(|was| was.lease.is_none()),
+            None => before.is_none_or(|was| was.lease.is_none()) && gate::primary_lease(self.held, volume).is_none(),
         }
     }
 

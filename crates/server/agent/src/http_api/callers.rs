@@ -52,7 +52,7 @@ pub(super) async fn authorise(ctx: AppState, who: Principal, mut request: Reques
 pub(super) fn may_ask_promise(state: &State, who: &Principal, volume: &str) -> bool {
     let Principal::Server { name, fingerprint } = who else { return true };
     state.assignment.as_ref().is_some_and(|assignment| assignment.network.mesh.admits(fingerprint))
-        || state.volume(volume).is_some_and(|told| told.worker_holder.as_ref() == Some(name))
+        || state.leased_volume(volume).is_some_and(|told| told.worker_holder.as_ref() == Some(name))
 }
 
 /// Whether a worker's instances need this route: for their images, or for backends and leases while no manager answers.

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     engine::context::AgentContext,
-    volumes::{leases::LeaseClient, lifecycle, removal, snapshots, transfer::Session},
+    volumes::{databases, leases::LeaseClient, lifecycle, removal, snapshots, transfer::Session},
 };
 use axum::{
     Extension, Router,
@@ -23,6 +23,7 @@ use model::{
     volume::{
         Storage,
         agent_request::{Create, Epochs, SyncPayload, SyncRequest},
+        database_lease::RetireData,
     },
 };
 use serde::{Serialize, de::DeserializeOwned};
@@ -47,6 +48,8 @@ pub fn routes() -> Router<Arc<AgentContext>> {
         .route(&verb("restore"), blocking_route(snapshots::restore))
         .route(&verb("forget"), blocking_route(snapshots::delete))
         .route(&verb("promise"), post(promise))
+        .route(&verb("settle"), blocking_route(|ctx, name: &String| databases::settle(ctx, name)))
+        .route(&verb("retire"), blocking_route(|ctx, order: &RetireData| databases::retire(ctx, order)))
         .route(&verb("send"), post(send))
         .route(&verb("receive"), post(receive))
 }

@@ -44,6 +44,7 @@ impl Section for Volumes {
 
     fn clear(&self, assignment: &mut Assignment) {
         assignment.volumes.clear();
+        assignment.sections.remove(model::volume::database_lease::SECTION);
     }
 
     fn report(&self, state: &State, _now: Instant, report: &mut Report) -> Status {

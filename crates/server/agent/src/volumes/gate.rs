@@ -76,7 +76,13 @@ pub fn lease_name(name: &str, volume: &AssignedVolume) -> Option<String> {
 
 /// Returns the names of the volume write leases that a pod needs.
 pub fn leases(assignment: &Assignment, template: &PodTemplate) -> BTreeSet<String> {
-    template.volumes().filter_map(|name| lease_name(name, assignment.volumes.get(name)?)).collect()
+    let own = |name: &str| lease_name(name, assignment.volumes.get(name)?);
+    template.volumes().filter_map(|name| primary_lease(assignment, name).or_else(|| own(name))).collect()
+}
+
+/// Returns the name of a volume's lease, if the volume has the primary of a database with automatic fail-over.
+pub fn primary_lease(assignment: &Assignment, name: &str) -> Option<String> {
+    lease_name(name, &assignment.database_lease(name).filter(|told| told.volume.role == Role::Holder)?.volume)
 }
 
 impl VolumeGate {
@@ -86,7 +92,14 @@ impl VolumeGate {
 
     /// Returns the strictest restriction (on starting or on running) that a pod's volumes place on it, and the reason.
     pub fn block(&self, assignment: &Assignment, template: &PodTemplate, now: Instant) -> Option<(Block, String)> {
-        template.volumes().filter_map(|name| self.volume_block(name, assignment.volumes.get(name), now)).max()
+        let lacks_lease = |name: &&str| primary_lease(assignment, name).is_some_and(|lease| !self.may_start_under(&lease, now));
+        let waiting =
+            template.volumes().filter(lacks_lease).map(|name| (Block::Start, format!("volume {name} waits for its lease")));
+        template.volumes().filter_map(|name| self.volume_block(name, assignment.volumes.get(name), now)).chain(waiting).max()
+    }
+
+    fn may_start_under(&self, lease: &str, now: Instant) -> bool {
+        self.tenures.get(lease).is_some_and(|(_, until)| now < *until)
     }
 
     /// Returns whether a change to a share or pool has not been applied yet.
@@ -112,7 +125,7 @@ impl VolumeGate {
         if let Some(why) = told.and_then(|told| self.unavailable_reason(told.storage.source.as_ref()?)) {
             return because(Block::Start, &why);
         }
-        let is_valid = |lease: String| self.tenures.get(&lease).is_some_and(|(_, until)| now < *until);
+        let is_valid = |lease: String| self.may_start_under(&lease, now);
         match (told.filter(|told| told.role != Role::Shared), state.and_then(|state| state.block)) {
             (_, Some(Block::Run)) => because(Block::Run, "is being restored"),
             (Some(told), _) if told.role != Role::Holder => because(Block::Run, "is not on this server"),

@@ -8,6 +8,7 @@ use crate::{
     manager::leader::ManagerLocation,
     volumes::gate,
 };
+use base::supervise::Scope;
 use futures_util::future::join_all;
 use http::Method;
 use model::{
@@ -47,6 +48,7 @@ impl LeaseClient {
     pub async fn run(self, ctx: Arc<AgentContext>) -> Result<(), String> {
         let mut wakes = ctx.storage.listen();
         loop {
+            start_promise_timers(&mut ctx.lock());
             let (held, began) = (leased_volumes(&ctx.lock()), base::env::timer());
             let Some(period) = held.values().filter_map(|volume| volume.lease).min().map(lease::renewal_interval) else {
                 wakes.changed().await.map_err(|error| error.to_string())?;
@@ -73,6 +75,7 @@ impl LeaseClient {
         held.retain(|name, _| ctx.lock().gate.volume_mut(name).failure.is_none());
         // A clone must not keep the original's lease alive.
         held.retain(|_, _| ctx.lock().gate.refusal.is_none());
+        drop_unflushed(ctx, &mut held).await;
         let epochs: Epochs = held.iter().map(|(name, volume)| (name.clone(), volume.epoch)).collect_map();
         let sent = SentAt::now();
         if let Some(granted) = request_renewal(&self.manager.link().client, path::AGENT_LEASES, &epochs, time_limit).await {
@@ -107,14 +110,14 @@ impl LeaseClient {
     /// volumes that the promise covers. If this server can reach the manager it promises nothing, because the holder is then the
     /// server that is cut off and should stop.
     pub async fn promise(&self, ctx: &AgentContext, mut asked: Epochs) -> Epochs {
-        let shortest = asked.keys().filter_map(|name| ctx.lock().volume(name)?.lease).min().unwrap_or_default();
+        let shortest = asked.keys().filter_map(|name| ctx.lock().leased_volume(name)?.lease).min().unwrap_or_default();
         let time_limit = lease::renewal_interval(shortest).duration() / 2;
         if request_renewal(&self.manager.link().client, path::AGENT_LEASES, &Epochs::new(), time_limit).await.is_some() {
             return Epochs::new();
         }
         let mut state = ctx.lock();
         asked.retain(|name, epoch| {
-            state.volume(name).is_some_and(|told| told.may_promise(*epoch)) && extend_promise(&mut state, name)
+            state.leased_volume(name).is_some_and(|told| told.may_promise(*epoch)) && extend_promise(&mut state, name)
         });
         asked
     }
@@ -122,10 +125,32 @@ impl LeaseClient {
 
 /// Extends this server's promise not to take over a volume by one lease period. Returns false if the volume has no lease.
 pub(super) fn extend_promise(state: &mut State, name: &str) -> bool {
-    let Some(lease) = state.volume(name).and_then(|told| told.lease) else { return false };
+    let Some(lease) = state.leased_volume(name).and_then(|told| told.lease) else { return false };
     let now = base::env::boot_millis();
     state.gate.volume_mut(name).promise(now, lease).extend(now, lease);
     true
+}
+
+/// Starts the first wait of each database's lease, so that it has ended when the replica has to take over.
+fn start_promise_timers(state: &mut State) {
+    let Some(assignment) = state.assignment.clone() else { return };
+    for name in assignment.database_volumes() {
+        if let Some(lease) = assignment.leased_volume(name).and_then(|told| told.lease) {
+            state.gate.volume_mut(name).promise(base::env::boot_millis(), lease);
+        }
+    }
+}
+
+/// Flushes the assignment before a database's first lease, and leaves those leases out if that fails. After a power cut, an older
+/// assignment would start a promoted primary as the replica.
+async fn drop_unflushed(ctx: &Arc<AgentContext>, held: &mut BTreeMap<String, AssignedVolume>) {
+    let Some(assignment) = ctx.lock().assignment.clone() else { return };
+    let is_first = |name: &str| gate::primary_lease(&assignment, name).is_some_and(|lease| !directory(ctx).join(lease).exists());
+    let own = Arc::clone(ctx);
+    if held.keys().any(|name| is_first(name)) && Scope::blocking(move || super::flush_assignment(&own).is_ok()).await != Ok(true)
+    {
+        held.retain(|name, _| !is_first(name));
+    }
 }
 
 async fn request_renewal(client: &Client, path: &str, epochs: &Epochs, time_limit: Duration) -> Option<Epochs> {
@@ -134,6 +159,8 @@ async fn request_renewal(client: &Client, path: &str, epochs: &Epochs, time_limi
 
 fn leased_volumes(state: &State) -> BTreeMap<String, AssignedVolume> {
     let all = state.assignment.iter().flat_map(|assignment| assignment.volumes.clone());
+    let names = state.assignment.iter().flat_map(|assignment| assignment.database_volumes());
+    let all = all.chain(names.filter_map(|name| Some((name.clone(), state.leased_volume(name)?))));
     all.filter(|(_, volume)| volume.role == Role::Holder && volume.lease.is_some()).collect_map()
 }
 
@@ -155,7 +182,8 @@ fn extend_leases(ctx: &Arc<AgentContext>, volumes: &BTreeMap<String, AssignedVol
     for (name, volume) in volumes {
         // Skip a volume whose lease or list of copies changed meanwhile, because a newly added server has not promised to delay
         // its takeover.
-        let is_same = ctx.lock().volume(name).is_some_and(|told| (&told.copies, told.lease) == (&volume.copies, volume.lease));
+        let is_same =
+            ctx.lock().leased_volume(name).is_some_and(|told| (&told.copies, told.lease) == (&volume.copies, volume.lease));
         let Some((key, lease)) = gate::lease_name(name, volume).zip(volume.lease).filter(|_| is_same) else { continue };
         let mut tenure = ctx.lock().gate.tenures.get(&key).map(|(tenure, _)| *tenure).unwrap_or_default();
         tenure.renew(sent.boot, lease);

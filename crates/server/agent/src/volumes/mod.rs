@@ -3,6 +3,7 @@
 
 pub mod anonymous;
 pub mod backup;
+pub mod databases;
 pub mod gate;
 mod group;
 pub mod leases;

@@ -3,7 +3,7 @@
 
 use super::{
     locks::VolumeLock,
-    store::{BEFORE_RESTORE, MOVED, SNAPSHOTS, VolumeStore},
+    store::{BEFORE_FAILOVER, BEFORE_RESTORE, MOVED, SNAPSHOTS, VolumeStore},
 };
 use crate::engine::context::AgentContext;
 use driver::volume::STORE_DIR;
@@ -25,7 +25,9 @@ pub struct Replaced {
 
 /// Whether the agent took a snapshot of data that it replaced. A user's snapshot does not have its own time in such a name.
 fn is_replaced(snapshot: &VolumeSnapshot) -> bool {
-    [BEFORE_RESTORE, MOVED].iter().any(|prefix| snapshot.name.starts_with(&timestamped_name(prefix, snapshot.taken)))
+    [BEFORE_FAILOVER, BEFORE_RESTORE, MOVED]
+        .iter()
+        .any(|prefix| snapshot.name.starts_with(&timestamped_name(prefix, snapshot.taken)))
 }
 
 /// Returns the replaced data of all volumes, oldest first.

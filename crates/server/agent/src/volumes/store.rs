@@ -51,6 +51,8 @@ const INFO: &str = "info";
 
 /// The start of the name of a snapshot with the data that a restore has replaced.
 pub const BEFORE_RESTORE: &str = "before-restore";
+/// The start of the name of a snapshot with the data that a database's former primary had.
+pub const BEFORE_FAILOVER: &str = "before-failover";
 /// The start of the name of a snapshot with the data that a move has left on its source.
 pub const MOVED: &str = "moved";
 /// How long a move's source keeps its data, and the least time for which a restore keeps the data that it has replaced.
@@ -220,6 +222,14 @@ impl VolumeStore {
             fs::remove_file(self.location.path())?;
         }
         rename(&self.location.live(), &place.join(DATA))
+    }
+
+    /// Makes a snapshot by moving one directory out of the volume's current data. The directory loses its extension.
+    pub fn move_part_to_snapshot(&self, directory: &str, info: &VolumeSnapshot) -> io::Result<()> {
+        let place = self.tree(SNAPSHOTS).join(&info.name);
+        fs::create_dir_all(place.join(DATA))?;
+        write(&place.join(INFO), info)?;
+        rename(&self.location.live().join(directory), &place.join(DATA).join(directory).with_extension(""))
     }
 
     /// Deletes a snapshot. It is first moved to the scratch directory, so that a partly deleted snapshot is never listed.

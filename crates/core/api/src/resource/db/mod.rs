@@ -6,7 +6,7 @@ pub mod settings;
 mod tls;
 mod upgrade;
 
-pub use failover::Failover;
+pub use failover::{Failover, Standby, StandbyState};
 pub use settings::{Limits, Settings};
 pub use tls::{DbTls, TlsMode};
 pub use upgrade::{Previous, Upgrade, UpgradeAction, UpgradePhase, Upgrades};
@@ -107,6 +107,9 @@ pub struct History {
     /// The number of times that only the primary was restarted, to move an upgrade to its next phase.
     #[serde(default, skip_serializing_if = "is_default")]
     pub primary_restarts: u32,
+    /// The state of the replica, with automatic fail-over.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub standby: Standby,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -190,6 +193,7 @@ impl Resource for Db {
             out.push(format!("the primary is on {}: put the replica on another server", self.server));
         }
         out.extend(settings::validate(self));
+        out.extend(failover::validate(self));
         out.extend(self.tls.validate());
         out
     }
