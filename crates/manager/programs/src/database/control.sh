@@ -19,6 +19,11 @@ owned_directory() { mkdir -p "$2" && chown "$1:$1" "$2"; }
 . /etc/roost/upgrade.sh
 . /etc/roost/engine_upgrade.sh
 . /etc/roost/engine_raw.sh
+is_automatic() { [ -e /etc/roost/commits ]; }
+if is_automatic; then
+    . /etc/roost/failover.sh
+    . /etc/roost/engine_failover.sh
+fi
 # Roost's own sessions ignore the users' timeouts and modes. The server and the users' shell must not inherit that.
 case $1 in start | shell) ;; *) use_admin_session ;; esac
 
@@ -51,8 +56,9 @@ start)
     # After a promotion the replica's container may still be shutting down. The server inherits the lock.
     exec 8> "$volume/lock"
     flock 8
-    rm -f /dev/shm/ready
+    rm -f /dev/shm/ready /dev/shm/commits /dev/shm/commits.conf /dev/shm/complete
     chmod 755 "$volume"
+    if [ "$role" = replica ] && is_automatic; then rejoin; fi
     if [ "$role" = replica ]; then set_aside; else rm -f "$volume/replica" && switch_data; fi
     # The programs depend on the version of the data, which may just have changed.
     . /etc/roost/engine.sh
@@ -65,7 +71,9 @@ start)
     ( (exec 8>&- && attend) &)
     [ -p /dev/shm/leftovers ] || mkfifo -m 600 /dev/shm/leftovers
     ( (exec 8>&- && remove_leftovers_on_request) &)
-    serve_with "$settings/starting" /etc/roost
+    if is_automatic; then start_failover; fi
+    # shellcheck disable=SC2086
+    serve_with "$settings/starting" /etc/roost ${failover_options:-}
     ;;
 open)
     until answers; do sleep 0.1; done
@@ -74,6 +82,7 @@ open)
     exec 9> /dev/shm/applying
     flock 9
     apply_all
+    if is_automatic; then admit_writes; fi
     touch /dev/shm/ready
     ;;
 apply)
@@ -102,6 +111,9 @@ test_commit)
     echo "\"$outcome\""
     ;;
 check | trial | refusal | convert | upgrade_state | remove_leftovers)
+    "$@"
+    ;;
+standby | position | has_position | is_complete | await_complete | take_over)
     "$@"
     ;;
 catch_up | is_level | dump | drop | shell)

@@ -50,6 +50,8 @@ pub struct Instance {
     pub role: Role,
     /// The DNS name of the primary, which the replica connects to.
     pub primary_host: String,
+    /// The version of the database's record, which orders the decisions on whether commits wait for the replica.
+    pub round: u64,
     /// The number of the container's server, or 0 if that server has left the cluster.
     pub server_number: u16,
     /// The subnet of the replica's server, from which the primary accepts replication.
@@ -64,7 +66,7 @@ pub fn config_dir(spec: &Db, instance: &Instance) -> ConfigDir {
     dir.add_text("settings.sh", include_str!("settings.sh"));
     dir.add_text("upgrade.sh", include_str!("upgrade.sh"));
     add_settings(&mut dir, spec);
-    let Instance { role, primary_host, server_number, replica_subnet } = instance;
+    let Instance { role, primary_host, round, server_number, replica_subnet } = instance;
     dir.add_text("role", format!("{} {} {primary_host} {server_number}\n", role.as_str(), spec.history.replica.0));
     dir.add_secret("replication", &spec.replication);
     spec.users.iter().for_each(|(user, own)| dir.add_secret(&format!("password.{user}"), &own.password));
@@ -72,7 +74,31 @@ pub fn config_dir(spec: &Db, instance: &Instance) -> ConfigDir {
         Engine::Mysql => mariadb::add_files(&mut dir, spec, *replica_subnet),
         Engine::Postgresql => postgresql::add_files(&mut dir, spec, *replica_subnet),
     }
+    if spec.failover.is_automatic() {
+        add_failover(&mut dir, spec, *round);
+    }
     dir
+}
+
+/// Returns the word that tells a primary's script whether commits wait for the replica.
+pub fn commit_mode(spec: &Db) -> &'static str {
+    if spec.waits_for_replica() { "wait" } else { "alone" }
+}
+
+/// Returns the directory in the volume to which the present replica has moved the data that it found there.
+pub fn set_aside_directory(spec: &Db) -> String {
+    format!("{}.before-{}", spec.engine.as_str(), spec.history.replica.0)
+}
+
+fn add_failover(dir: &mut ConfigDir, spec: &Db, round: u64) {
+    let script = match spec.engine {
+        Engine::Mysql => include_str!("mariadb/mysql_failover.sh"),
+        Engine::Postgresql => include_str!("postgresql/postgresql_failover.sh"),
+    };
+    dir.add_text("failover.sh", include_str!("failover.sh"));
+    dir.add_text("engine_failover.sh", script);
+    let start = if spec.standby().keeps_data { "keeps" } else { "copies" };
+    dir.add_text("commits", format!("{round} {} {start}\n", commit_mode(spec)));
 }
 
 /// Returns the files with which a running database container validates the settings, limits and certificate of this spec.

@@ -32,7 +32,12 @@ become_primary() {
     mariadb-upgrade --silent > /dev/null
     sql -e 'RESET SLAVE ALL'
     finish
-    sql -e 'SET GLOBAL read_only = 0'
+    is_automatic || sql -e 'SET GLOBAL read_only = 0'
+}
+
+write_primary_options() {
+    (umask 077 && printf '[client]\nhost=%s\nuser=roost_replica\npassword=%s\nskip-ssl-verify-server-cert\n' \
+        "$primary" "$(replication_password)" > /dev/shm/primary.cnf)
 }
 
 become_replica() {
@@ -40,13 +45,14 @@ become_replica() {
     echo "CHANGE MASTER TO master_host = '$primary', master_user = 'roost_replica', master_password = '$(replication_password)',
         master_connect_retry = 1, master_use_gtid = slave_pos" | sql
     if [ ! -e "$data/copied" ]; then
-        (umask 077 && printf '[client]\nhost=%s\nuser=roost_replica\npassword=%s\nskip-ssl-verify-server-cert\n' \
-            "$primary" "$(replication_password)" > /dev/shm/primary.cnf)
+        write_primary_options
         mariadb-dump --defaults-file=/dev/shm/primary.cnf --all-databases --master-data --gtid --single-transaction --routines --events \
             --max-allowed-packet=1G | unlogged
         unlogged -e 'FLUSH PRIVILEGES'
         touch "$data/copied"
     fi
+    # A former primary continues after its own last transaction.
+    [ ! -e "$data/rejoins" ] || { sql -e 'SET GLOBAL gtid_slave_pos = @@gtid_binlog_pos' && rm "$data/rejoins" && sync "$data"; }
     mariadb-upgrade --silent > /dev/null
     sql -e 'START SLAVE'
 }
@@ -64,6 +70,10 @@ apply() {
     echo "SET GLOBAL init_connect = x'$(hex /etc/roost/init_connect.sql)'" | sql
     load_time_zones || echo 'the time zone tables could not be loaded' >&2
     [ "$role" = primary ] || return 0
+    if is_automatic; then apply_changed_users; else apply_users; fi
+}
+
+apply_users() {
     {
         echo "SET @roost_replica = PASSWORD('$(replication_password)');"
         for file in /etc/roost/password.*; do

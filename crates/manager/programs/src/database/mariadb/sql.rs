@@ -32,14 +32,16 @@ pub fn init_connect(spec: &Db, replica: Option<Ipv4Net>) -> String {
 pub fn wanted(spec: &Db) -> String {
     let mut text = "CREATE TABLE IF NOT EXISTS roost_users (user VARCHAR(32) PRIMARY KEY) ENGINE = InnoDB;\n".to_owned();
     text.extend(spec.databases.iter().map(|database| format!("CREATE DATABASE IF NOT EXISTS `{database}`;\n")));
-    let users: Vec<&str> = spec.users.keys().map(String::as_str).chain(spec.replica.as_ref().map(|_| REPLICA_USER)).collect();
+    // With automatic fail-over the user stays, because a statement that creates it could wait for the replica that needs it.
+    let replicates = spec.replica.is_some() || spec.failover.is_automatic();
+    let users: Vec<&str> = spec.users.keys().map(String::as_str).chain(replicates.then_some(REPLICA_USER)).collect();
     text.extend(users.iter().map(|user| {
         format!(
             "INSERT IGNORE INTO roost_users VALUES ('{user}');\nCREATE USER IF NOT EXISTS `{user}` ACCOUNT LOCK;\n\
              EXECUTE IMMEDIATE CONCAT('ALTER USER `{user}` IDENTIFIED BY PASSWORD ', QUOTE(@`{user}`), ' ACCOUNT UNLOCK');\n"
         )
     }));
-    if spec.replica.is_some() {
+    if replicates {
         text += &format!(
             "GRANT REPLICATION SLAVE, BINLOG MONITOR, RELOAD, SELECT, SHOW VIEW, EVENT, TRIGGER ON *.* TO {REPLICA_USER};\n"
         );

@@ -59,7 +59,7 @@ raise_limits() {
 # A replica that is away holds back up to 10 GB of the log, and cannot fill the primary's disk.
 serve() {
     [ ! -e "$data/standby.signal" ] || raise_limits || true
-    [ "$role" = primary ] || set -- -c "primary_conninfo=$source" -c primary_slot_name=roost_replica
+    [ "$role" = primary ] || set -- -c "primary_conninfo=$source application_name=roost_$term" -c primary_slot_name=roost_replica
     become_postgres postgres -D "$data" -c 'listen_addresses=0.0.0.0' -c hba_file=/etc/roost/pg_hba.conf -c max_slot_wal_keep_size=10GB \
         -c wal_retrieve_retry_interval=1s -c wal_receiver_timeout=10s -c wal_sender_timeout=10s "$@"
 }
@@ -78,6 +78,8 @@ become_replica() {
 apply() {
     sql -c 'SELECT pg_reload_conf()' > /dev/null
     [ "$role" = primary ] || return 0
+    # These statements do not wait for the replica, which may need them to connect. A promoted replica repeats them.
+    export PGOPTIONS="${PGOPTIONS:-} -c synchronous_commit=local"
     {
         echo "SET log_statement = none; SET log_min_error_statement = panic; SET log_min_duration_statement = -1;"
         cat /etc/roost/wanted.sql
