@@ -60,7 +60,7 @@ pub use resource::proxy::backends::missing::{MissingBackend, missing_backend};
 pub use resource::proxy::certificates::{acme_hosts, is_retired, order_due, served_certificate};
 pub use resource::{
     Expansion, admit_record, builtin,
-    db::{advance_upgrade, clients::database_allowing, upgrade_helper},
+    db::{advance_upgrade, clients::database_allowing, failover as db_failover, upgrade_helper},
     expand, expand_record,
     expander::Expander,
     network::default_bgp::set_default_network,

@@ -12,6 +12,7 @@ mod ca_rotation;
 mod certificates;
 mod cluster_upgrade;
 mod committed_images;
+mod database_failover;
 mod databases;
 mod draining;
 mod fleets;
@@ -52,6 +53,7 @@ pub fn start(all: &Services) {
     committed_images::start(scope, cluster, images);
     image_replication::start(scope, cluster, images);
     databases::start(scope, cluster, &all.databases);
+    database_failover::start(scope, cluster, &all.databases);
     volumes::start(scope, cluster, &all.volumes);
     trash::start(scope, all.trash());
     snapshots::start(scope, cluster, &all.commits);

@@ -89,7 +89,7 @@ const PROJECT_ROUTES: &[Row] = &[
     ("POST", "/v1/dbs|lbs|webservers", Verb::Deploy),
     ("POST", "/v1/lbs|webservers/*/move", Verb::Deploy),
     ("POST", "/v1/dbs/*/passwords|dump", Verb::Secrets),
-    ("POST", "/v1/dbs/*/promote|upgrade|restore|grant|drop|confirm|image|set-password", Verb::Deploy),
+    ("POST", "/v1/dbs/*/promote|switch|upgrade|restore|grant|drop|confirm|image|set-password", Verb::Deploy),
     ("PUT|DELETE", "/v1/backups|channels|webhooks/*", Verb::Deploy),
     ("POST", "/v1/channels|webhooks/*/test", Verb::Deploy),
     ("GET", "/v1/alerts|channels|channels:status", Verb::List),

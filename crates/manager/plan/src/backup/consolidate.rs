@@ -185,7 +185,7 @@ impl Consolidation<'_> {
                 let by_server = db.clients.iter_mut().filter(|client| matches!(client, api::resource::DbClient::Server(_)));
                 by_server.for_each(|client| *client = api::resource::DbClient::Server(home.clone()));
                 self.notes.extend(db.replica.take().map(|_| format!("db {name} no longer has a replica")));
-                db.server = home;
+                (db.server, db.failover) = (home, Default::default());
             }
             Spec::Endpoint(endpoint) if endpoint.server != home => {
                 (endpoint.server, endpoint.address) = (home, self.allocate_address()?);

@@ -79,7 +79,9 @@ impl<'a> Draft<'a> {
         if placement.wanted == Wanted::Stop && observed == ObservedState::Absent && view.may_be_in_transit(&placement) {
             self.wake = Some(placement.placed.after(crate::planner::cluster_view::REPORT_GRACE));
         }
-        (!view.is_gone(&placement, placement.wanted)).then_some(placement)
+        let is_left =
+            wanted.is_none() && crate::resource::db::failover::ignores_predecessor(view.state, self.name, &placement.server);
+        (!is_left && !view.is_gone(&placement, placement.wanted)).then_some(placement)
     }
 
     fn apply_start_order(&mut self, view: &ClusterView<'_>) {

@@ -1,4 +1,4 @@
-//! `roost db stop`, `start`, `replica` and `promote`: the lifecycle of a database instance.
+//! `roost db stop`, `start`, `replica`, `promote` and `switch`: the lifecycle of a database instance.
 
 use super::{
     action_path, cancel,
@@ -63,6 +63,12 @@ pub enum Command {
         #[arg(long)]
         force: bool,
     },
+    /// Exchange the primary and the synchronous replica of a running instance
+    ///
+    /// The instance needs --failover auto or strict. Writes pause for a few seconds, clients must reconnect, and no commit is lost.
+    ///
+    /// Example: roost db switch mysql1
+    Switch(InstanceArgs),
 }
 
 #[derive(Args)]
@@ -73,7 +79,7 @@ pub struct InstanceArgs {
     change: DryRunArgs,
 }
 
-/// Runs `roost db stop`, `start`, `replica` or `promote`.
+/// Runs `roost db stop`, `start`, `replica`, `promote` or `switch`.
 pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
         Command::Stop(one) => one.set(client, |spec| spec.stopped = true).await,
@@ -88,6 +94,7 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
             one.set(client, |spec| spec.replica = Some(server.clone()).filter(|server| server.as_str() != "none")).await
         }
         Command::Promote { one, force } => one.promote(client, force).await,
+        Command::Switch(one) => one.switch(client).await,
     }
 }
 
@@ -142,6 +149,15 @@ impl InstanceArgs {
         )
         .await
         .map(|_| 0)
+    }
+
+    async fn switch(&self, client: &Client) -> Result<u8> {
+        let path = format!("{}?dry_run={}", action_path(&self.name, "switch"), self.change.dry_run);
+        let ChangeSummary { summary, operation: id, .. } = client.post(&path, &()).await?;
+        let Some(id) = id else { return print_planned_action(summary.first().map_or("", String::as_str)) };
+        change::follow(client, &self.name, &id).await?;
+        progress::wait_for_routes(client).await;
+        wait_until_ready(client, &self.name).await.map(|()| 0)
     }
 
     async fn promote(&self, client: &Client, force: bool) -> Result<u8> {

@@ -15,7 +15,7 @@ use api::{
     Bytes, Cpu, Error, Name, Result,
     resource::{
         Db, Kind, Tls,
-        db::{Settings, TlsMode, settings::canonical_name},
+        db::{Failover, Settings, TlsMode, settings::canonical_name},
     },
 };
 use clap::{Args, Subcommand, ValueEnum};
@@ -43,7 +43,7 @@ pub enum Command {
     },
 }
 
-/// Change the engine settings, the memory and CPU limits, or the TLS of an instance
+/// Change the engine settings, the memory and CPU limits, the TLS or the fail-over mode of an instance
 ///
 /// The engine validates the change first, and restarts only if it cannot reload it. If the engine cannot start with the change,
 /// it is rolled back and the exit code is 7.
@@ -81,6 +81,16 @@ enum TlsArg {
     Required,
 }
 
+#[derive(Clone, Copy, ValueEnum)]
+enum FailoverArg {
+    /// Replication is asynchronous, and only a command promotes the replica
+    Manual,
+    /// Commits wait for the replica, which takes over by itself. Without a replica, the primary commits alone
+    Auto,
+    /// Like auto, but writes wait while there is no replica
+    Strict,
+}
+
 /// The flags that `db add` and `db set` share.
 #[derive(Args)]
 pub struct SettingsArgs {
@@ -93,6 +103,9 @@ pub struct SettingsArgs {
     /// CPU limit of the primary and of the replica; 0 means unlimited
     #[arg(long, alias = "cpus", value_name = "CORES", value_parser = parse_cores)]
     cpu: Option<Cpu>,
+    /// Whether the replica takes over when the primary is lost (default for a new instance: manual)
+    #[arg(long, value_name = "MODE")]
+    failover: Option<FailoverArg>,
     /// Whether clients use TLS (default for a new instance: on)
     #[arg(long, value_name = "MODE")]
     tls: Option<TlsArg>,
@@ -136,7 +149,8 @@ impl SettingsArgs {
 
     fn is_empty(&self) -> bool {
         let has_limit = self.memory.is_some() || self.cpu.is_some();
-        self.set.is_empty() && !has_limit && self.tls.is_none() && self.tls_name.is_empty() && self.certificate.is_none()
+        let has_tls = self.tls.is_some() || !self.tls_name.is_empty() || self.certificate.is_some();
+        self.set.is_empty() && !has_limit && !has_tls && self.failover.is_none()
     }
 }
 
@@ -163,6 +177,12 @@ impl Changes<'_> {
         spec.settings.extend(self.settings.clone());
         spec.limits.memory = args.memory.or(spec.limits.memory).filter(|memory| memory.0 > 0);
         spec.limits.cpu = args.cpu.or(spec.limits.cpu).filter(|cpu| cpu.0 > 0);
+        spec.failover = match args.failover {
+            Some(FailoverArg::Manual) => Failover::Manual,
+            Some(FailoverArg::Auto) => Failover::Auto,
+            Some(FailoverArg::Strict) => Failover::Strict,
+            None => spec.failover,
+        };
         if !args.tls_name.is_empty() {
             let names = args.tls_name.iter().filter(|name| *name != "none");
             spec.tls.names = names.map(|name| name.trim_end_matches('.').to_ascii_lowercase()).collect();
@@ -215,7 +235,7 @@ fn print_authority(name: &Name, Db { tls, .. }: &Db) -> Result<()> {
 async fn set(client: &Client, args: &SetArgs) -> Result<u8> {
     let name = &args.name;
     if args.pairs.is_empty() && args.unset.is_empty() && args.settings.is_empty() && !args.renew_certificate {
-        let error = Error::usage("name a change: SETTING=VALUE, --unset, --memory, --cpu or --tls");
+        let error = Error::usage("name a change: SETTING=VALUE, --unset, --memory, --cpu, --tls or --failover");
         return Err(error.hint(format!("to see the settings: roost db settings {name}")));
     }
     let mut changes = args.settings.read()?;

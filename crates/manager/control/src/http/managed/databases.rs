@@ -26,6 +26,7 @@ use service::managed::databases::{Databases, GrantRequest, PasswordRequest, Rest
 use wire::server::{ApiError, Body, Json};
 
 const PROMOTE: &str = "/v1/dbs/{name}/promote";
+const SWITCH: &str = "/v1/dbs/{name}/switch";
 const UPGRADE: &str = "/v1/dbs/{name}/upgrade";
 const DUMP: &str = "/v1/dbs/{name}/dump";
 const RESTORE: &str = "/v1/dbs/{name}/restore";
@@ -38,6 +39,9 @@ const CONFIRM: &str = "/v1/dbs/{name}/confirm";
 pub const OPERATIONS: &[Operation] = &[
     post(PROMOTE, "promote_db", "Start to make the replica of a database instance its primary")
         .query::<PromoteQuery>()
+        .json_response::<ChangeSummary>(),
+    post(SWITCH, "switch_db", "Start to exchange the primary and the synchronous replica of a running database instance")
+        .query::<DryRun>()
         .json_response::<ChangeSummary>(),
     post(UPGRADE, "upgrade_db", "Start to upgrade a database instance to another image")
         .query::<DryRun>()
@@ -69,6 +73,7 @@ pub const OPERATIONS: &[Operation] = &[
 pub fn routes() -> Router<ApiState> {
     Router::new()
         .route(PROMOTE, routing::post(promote))
+        .route(SWITCH, routing::post(switch))
         .route(UPGRADE, routing::post(upgrade))
         .route(DUMP, routing::post(dump))
         .route(RESTORE, routing::post(restore))
@@ -97,6 +102,14 @@ async fn promote(
     Query(query): Query<PromoteQuery>,
 ) -> JsonResult<ChangeSummary> {
     Ok(Json(databases.promote(&actor, &name, query.force, query.dry_run).await?))
+}
+
+async fn switch(
+    Acting { subject: databases, actor }: Acting<Databases>,
+    Named(name): Named<Name>,
+    Query(query): Query<DryRun>,
+) -> JsonResult<ChangeSummary> {
+    Ok(Json(databases.switch(&actor, &name, query.dry_run).await?))
 }
 
 /// A request to upgrade a database instance.

@@ -269,6 +269,15 @@ async fn restore_snapshot(
     Ok(Json(volumes.restore_snapshot(&actor, &Selector { name, server: query.server }, &snapshot, query.dry_run).await?))
 }
 
-async fn renew(Acting { subject: volumes, actor }: Acting<Volumes>, Body(asked): Body<Epochs>) -> JsonResult<Epochs> {
-    Ok(Json(volumes.renew(&actor, asked).await?))
+async fn renew(
+    Acting { subject: volumes, actor }: Acting<Volumes>,
+    State(databases): State<service::managed::databases::Databases>,
+    Body(asked): Body<Epochs>,
+) -> JsonResult<Epochs> {
+    let mut granted = databases.renew_leases(&actor, &asked).await?;
+    // A request for no lease asks whether this manager can still commit.
+    if asked.is_empty() || granted.len() < asked.len() {
+        granted.extend(volumes.renew(&actor, asked).await?);
+    }
+    Ok(Json(granted))
 }

@@ -9,7 +9,7 @@ use crate::{
         dns_names::partial::{self, RequestedNames},
         subsets::Group,
     },
-    resource::network::segment::segments,
+    resource::{db::failover, network::segment::segments},
     storage, traffic,
     workload::projected_files,
 };
@@ -231,8 +231,10 @@ fn sections(tables: &ClusterTables, server: &Name) -> BTreeMap<String, AssignedS
     let lost = state.lost_ids.for_server(server).map(|lost| (api::report::strays::LOST_IDS, serde_json::json!(lost)));
     let trash = state.trash_policy.for_server(server).map(|policy| (api::trash::SECTION, serde_json::json!(policy)));
     let replicated = storage::conflicts::has_replicated_data(state, server).then_some((REPLICATED_SECTION, true.into()));
+    let leases = Some(failover::assigned_leases(state, server)).filter(|leases| !leases.is_empty());
     let all = holders
         .into_iter()
+        .chain(leases.map(|leases| (api::volume::database_lease::SECTION, serde_json::json!(leases))))
         .chain(lost)
         .chain(trash)
         .chain(replicated)

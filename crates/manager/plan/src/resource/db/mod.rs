@@ -4,6 +4,7 @@
 //! the replica's data in the volume of the same name. The name therefore always resolves to the primary.
 
 pub mod clients;
+pub mod failover;
 mod upgrade;
 
 pub use upgrade::{advance_upgrade, upgrade_helper};
@@ -22,7 +23,7 @@ use api::{
     resource::{
         Db, Kind, Record, Spec,
         db::{
-            DATA, History, Upgrade, UpgradePhase,
+            DATA, History, StandbyState, Upgrade, UpgradePhase,
             settings::{self, TABLE_NAME_CASE},
         },
     },
@@ -40,6 +41,7 @@ use std::net::Ipv4Addr;
 pub fn admit(state: &ClusterState, record: &Record, mut spec: Db, before: Option<&Db>) -> Result<Db> {
     let (name, now) = (&record.name, record.changed);
     replica_name(name)?;
+    failover::admit(state, name, &mut spec, before)?;
     if spec.allow.is_empty() && spec.clients.is_empty() {
         spec.allow = std::iter::once(&spec.server).chain(&spec.replica).filter_map(|server| subnet(state, server)).collect();
     }
@@ -65,6 +67,7 @@ pub fn admit(state: &ClusterState, record: &Record, mut spec: Db, before: Option
         return Err(Error::usage(format!("{name} cannot change its engine")));
     }
     spec.history = before.history;
+    failover::note_mode_change(&mut spec, before);
     if before.server != spec.server {
         check_promotion(state, name, before, &spec.server)?;
         spec.history.primary = now;
@@ -149,7 +152,7 @@ pub fn expand(state: &ClusterState, record: &Record, spec: &Db) -> Expansion {
         let upgraded = starting.filter(|_| *server == spec.server).map(|upgrade| upgraded_spec(spec, upgrade));
         let own = upgraded.as_ref().unwrap_or(spec);
         let role = if *server == spec.server { Role::Primary } else { Role::Replica };
-        let main = managed_container::template(config_dir(state, name, own, role), container, &own.image, out);
+        let main = managed_container::template(config_dir(state, record, own, role), container, &own.image, out);
         PodTemplate {
             allow: spec.allow.clone(),
             stop_grace: STOP_GRACE,
@@ -164,7 +167,7 @@ pub fn expand(state: &ClusterState, record: &Record, spec: &Db) -> Expansion {
     };
     let mut primary = PodTemplate { publish: spec.publish.clone(), ..pod(name, &spec.server, &mut out) };
     primary.allow.extend(spec.replica.as_ref().and(replica_address(state, name)).map(Ipv4Net::from));
-    let power = if spec.stopped { Power::Off } else { Power::On };
+    let power = if spec.stopped || spec.standby().state == StandbyState::TakingOver { Power::Off } else { Power::On };
     if starting.is_some_and(|upgrade| upgrade.major) {
         // Keep clients out. If the new version fails to start, the database returns to the old data, and any writes made in
         // between would be lost.
@@ -191,7 +194,7 @@ fn upgraded_spec(spec: &Db, upgrade: &Upgrade) -> Db {
 fn add_upgrade_helper(state: &ClusterState, record: &Record, spec: &Db, out: &mut Expansion) {
     let upgrade = spec.upgrades.active().filter(|upgrade| upgrade.phase != UpgradePhase::Starting);
     let Some((upgrade, name)) = upgrade.zip(upgrade_helper(&record.name).ok()) else { return };
-    let main = managed_container::template(config_dir(state, &record.name, spec, Role::Upgrade), &name, &upgrade.image, out);
+    let main = managed_container::template(config_dir(state, record, spec, Role::Upgrade), &name, &upgrade.image, out);
     let mut main = ContainerTemplate { health: None, ..configure_container(main, &record.name, spec) };
     // The helper has the primary's limits. It reserves almost nothing, because the primary is idle while the helper works.
     main.limits.memory_reservation = spec.limits.memory.map(|_| Bytes(16 << 20));
@@ -202,12 +205,13 @@ fn add_upgrade_helper(state: &ClusterState, record: &Record, spec: &Db, out: &mu
 }
 
 /// Returns the files of one of a database's containers, with the values that they need from the cluster state.
-fn config_dir(state: &ClusterState, name: &Name, spec: &Db, role: Role) -> ConfigDir {
+fn config_dir(state: &ClusterState, record: &Record, spec: &Db, role: Role) -> ConfigDir {
     let server = spec.replica.as_ref().filter(|_| role == Role::Replica).unwrap_or(&spec.server);
     let domain = state.cluster.as_ref().map_or("internal", |cluster| cluster.domain.as_str());
     let instance = Instance {
         role,
-        primary_host: format!("{name}.{domain}"),
+        primary_host: format!("{}.{domain}", record.name),
+        round: record.changed.0,
         server_number: state.servers.get(server).map_or(0, |server| server.number),
         replica_subnet: spec.replica.as_ref().and_then(|server| subnet(state, server)),
     };

@@ -47,6 +47,10 @@ fn keep_replica(name: &Name, wanted: &mut Db, present: &Db, basis: &Basis<'_, Db
             wanted.replica.clone_from(&present.replica);
         }
     }
+    if wanted.replica.is_none() && wanted.failover.is_automatic() {
+        // The files leave the replica's server to the manager.
+        wanted.replica.clone_from(&present.replica);
+    }
     let is_unasked = wanted.replica.is_none() || basis.is_stale(|old| old.replica == wanted.replica);
     if let Some(replica) = present.replica.as_ref().filter(|_| is_unasked && wanted.replica != present.replica) {
         warnings.push(format!("db {name} keeps its replica on {replica}; to remove it: roost db replica {name} none"));

@@ -5,6 +5,7 @@ mod change;
 mod consumers;
 mod dump;
 mod existing_data;
+mod failover;
 mod grant;
 mod handover;
 mod kept_dump;
@@ -22,6 +23,7 @@ mod upgrade;
 pub(crate) use change::stage_change_operation;
 pub use dump::Dump;
 pub(crate) use existing_data::check_existing_data;
+pub use failover::Watch;
 pub use grant::{GrantRequest, PasswordRequest};
 pub(crate) use kept_dump::DeletedDatabase;
 pub(crate) use kept_users::{Inherited, inherit_users};
@@ -65,6 +67,7 @@ pub struct Databases {
     uploads: Handover<restore::Upload>,
     /// Limits the number of dumps that are converted at once.
     conversions: Arc<Semaphore>,
+    leases: failover::Leases,
 }
 
 impl Databases {
@@ -77,6 +80,7 @@ impl Databases {
             downloads: Handover::default(),
             uploads: Handover::default(),
             conversions: Arc::new(Semaphore::new(restore::MAX_CONVERSIONS)),
+            leases: failover::Leases::default(),
         }
     }
 

@@ -1,6 +1,7 @@
 //! The operation that makes a database's replica its primary, and the check that doing so loses no transactions.
 //!
-//! Only the last step changes the cluster, in one commit, so there is nothing to undo.
+//! Only the last step changes the cluster, in one commit, so there is nothing to undo. A synchronous replica takes over in a single
+//! step of its own, which `failover` has.
 
 use super::{Databases, db_ref, find_db};
 use crate::{
@@ -28,7 +29,7 @@ use tokio::{
 
 /// The time allowed for the replica to apply the transactions that it has received and to be compared with the primary. Clients
 /// time out after five minutes.
-const CHECK_TIMEOUT: Duration = Duration::from_secs(120);
+pub(super) const CHECK_TIMEOUT: Duration = Duration::from_secs(120);
 /// The maximum size of the archive with a primary's log position, in bytes. PostgreSQL's control file has 8 KiB.
 const POSITION_MAX: u64 = 1 << 20;
 
@@ -42,20 +43,36 @@ pub enum Step {
     Compare,
     /// The instance's record names the replica's server as that of the primary.
     Switch,
+    /// The primary is fenced, and its synchronous replica is promoted.
+    TakeOver,
 }
 
 /// The stored data of a promotion.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Data {
-    name: Name,
+    pub(super) name: Name,
     /// The replica's server.
-    to: Name,
+    pub(super) to: Name,
     /// The generation of the instance's record at the request. Any later change fails the promotion.
     generation: u64,
     force: bool,
     /// The state in which the replica was compared.
-    compared: Option<Promotion>,
-    is_switched: bool,
+    pub(super) compared: Option<Promotion>,
+    pub(super) is_switched: bool,
+    /// Whether the replica is synchronous. The instance then gets a new replica by itself.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_takeover: bool,
+}
+
+impl Data {
+    fn new(record: &Record, to: &Name, force: bool) -> Self {
+        let (name, to, generation) = (record.name.clone(), to.clone(), record.generation);
+        Self { name, to, generation, force, compared: None, is_switched: false, is_takeover: false }
+    }
+
+    pub(super) fn of_takeover(record: &Record, to: &Name) -> Self {
+        Self { is_takeover: true, ..Self::new(record, to, false) }
+    }
 }
 
 impl Databases {
@@ -68,7 +85,7 @@ impl Databases {
         let replica = find_db(&state, name)?.replica.clone();
         let to = replica.ok_or_else(|| Error::conflict(format!("{name} has no replica to promote")))?;
         let action = format!("promote the replica of {name} on {to}");
-        let data = Data { name: name.clone(), to, generation: current.generation, force, compared: None, is_switched: false };
+        let data = Data::new(&current, &to, force);
         // A real promotion compares the replica later, once it has caught up.
         let promotion = self.compare(&data, dry_run && !force).await?;
         let lag = self.managed.chain(&state, &current, None).await.lag.map_or("unknown".to_owned(), |lag| lag.to_string());
@@ -96,6 +113,7 @@ impl Databases {
     async fn compare(&self, data: &Data, transactions: bool) -> Result<Promotion> {
         let (name, state) = (&data.name, self.cluster.state_with_liveness().await);
         let record = self.promoted_record(&state, data)?;
+        self.require_lease_ended(&state, name)?;
         self.managed.check_with_servers(&state, &record).await?;
         let promotion = Promotion::detect(&state, &record);
         let promotion = promotion.ok_or_else(|| Error::conflict(format!("{name} has no replica to promote")))?;
@@ -152,7 +170,7 @@ fn replica_behind_error(name: &Name) -> Error {
     ))
 }
 
-fn replica_name(name: &Name) -> Result<Name> {
+pub(super) fn replica_name(name: &Name) -> Result<Name> {
     format!("{name}-replica").parse()
 }
 
@@ -193,6 +211,19 @@ impl Procedure for Promoting {
                 ctx.update(|data| data.compared = Some(promotion.clone())).await
             }
             Step::Switch => self.switch(ctx).await,
+            Step::TakeOver => self.0.take_over(ctx).await,
+        }
+    }
+
+    async fn undo(&self, step: Step, ctx: &Context<Data>) -> Result<()> {
+        if matches!(step, Step::TakeOver) { self.0.resume_primary(ctx).await } else { Ok(()) }
+    }
+
+    fn on_cancel(_: &mut cluster::Transaction, _: Step, data: &Data) -> Result<()> {
+        if data.is_switched {
+            Err(Error::conflict(format!("the primary of {} is on {} already", data.name, data.to)))
+        } else {
+            Ok(())
         }
     }
 
@@ -207,8 +238,9 @@ impl Procedure for Promoting {
         // Backups read the value, to know whether the new primary continues the data of their last restore point.
         let result =
             data.compared.as_ref().map(|it| PromotionResult { from: it.from.clone(), lossless: !data.force && !it.is_lost });
+        let rest = if data.is_takeover { "" } else { ", and it has no replica" };
         OperationResult {
-            summary: vec![format!("the primary of {} is on {}, and it has no replica", data.name, data.to)],
+            summary: vec![format!("the primary of {} is on {}{rest}", data.name, data.to)],
             warnings: data.compared.iter().filter_map(Promotion::warning).map(|line| line.to_string()).collect(),
             value: result.and_then(|result| api::json::to_value(result).ok()),
         }

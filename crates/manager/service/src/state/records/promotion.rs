@@ -33,6 +33,12 @@ impl Promotion {
         Some(Self { generation: current.generation, from: from.clone(), is_lost, engine: *engine })
     }
 
+    /// Returns this promotion for a synchronous replica, which has every acknowledged commit even if the primary is lost.
+    #[must_use]
+    pub fn without_loss(self) -> Self {
+        Self { is_lost: false, ..self }
+    }
+
     /// Returns a warning if the primary's server is lost, so that the replica cannot be compared with it.
     pub fn warning(&self) -> Option<SummaryLine> {
         let from = &self.from;

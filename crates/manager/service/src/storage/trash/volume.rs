@@ -64,7 +64,7 @@ fn renamed(found: &Found, name: &str) -> Found {
     }
     if let Some((mut record, instance)) = definition.passwords.database.clone().zip(database_name(name)) {
         if let Spec::Db(db) = &mut record.spec {
-            (db.replica, db.publish) = (None, Vec::new());
+            (db.replica, db.failover, db.publish) = (None, Default::default(), Vec::new());
         }
         record.name = instance;
         definition.passwords = Passwords { database: Some(record), ..Passwords::default() };

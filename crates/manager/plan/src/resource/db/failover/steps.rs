@@ -1,0 +1,174 @@
+//! Chooses the next step for a database with automatic fail-over.
+
+use super::{is_disputed, is_synchronous, is_working, replica_servers};
+use crate::resource::db::{current_report, is_ready, replica_name};
+use api::{
+    ClusterState, Error, Name, Result, Span,
+    cluster::server::Liveness,
+    primitives::name::database_volume,
+    report::Phase,
+    resource::{
+        Db,
+        db::{Failover, StandbyState},
+    },
+};
+
+/// How long commits wait for a replica that does not acknowledge them. It covers the replica's reconnection after a restart.
+const DETACH_AFTER: Span = Span::seconds(3);
+/// How long a primary may fail to answer although its server renews the lease. It covers a restart.
+const SILENCE_MAX: Span = Span::seconds(15);
+/// How long a replica may be missing or broken before it is replaced. It covers the reboot of a server.
+const REPLACE_AFTER: Span = Span::seconds(300);
+/// Like [`REPLACE_AFTER`], for the strict mode, in which writes wait meanwhile.
+const REPLACE_STRICT_AFTER: Span = Span::seconds(30);
+
+/// What the leader has observed of a database. Each duration is `None` unless its condition holds now.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Observation {
+    /// Whether the manager has not renewed the primary's lease in time.
+    pub has_lease_ended: bool,
+    /// How long the primary has not answered.
+    pub silent: Option<Span>,
+    /// How long the primary has reported that no replica acknowledges its commits.
+    pub unlinked: Option<Span>,
+    /// How long the instance has had no replica on a working server.
+    pub alone: Option<Span>,
+}
+
+/// Why a replica takes over.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    LeaseEnded,
+    FailingDisk,
+    Silence,
+    Shutdown,
+    Drain,
+    Request,
+}
+
+impl Cause {
+    /// Returns the reason for an event, as a statement about the primary.
+    pub const fn describe(self) -> &'static str {
+        match self {
+            Self::LeaseEnded => "the primary's lease has ended",
+            Self::FailingDisk => "the primary's disk fails",
+            Self::Silence => "the primary does not answer",
+            Self::Shutdown => "the primary is shutting down",
+            Self::Drain => "the primary's server is draining",
+            Self::Request => "a switch was requested",
+        }
+    }
+}
+
+/// A change to a database.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// Record that the replica may lack commits.
+    Detach,
+    /// Make commits wait for the replica, if it keeps up.
+    Join,
+    /// Record that the replica is synchronous, if it has all earlier commits.
+    Confirm,
+    TakeOver(Cause),
+    /// Start a new replica on the first of these servers that admits it.
+    Replace(Vec<Name>),
+}
+
+impl Observation {
+    /// Whether a database lacks a replica on a working server.
+    pub fn is_alone(state: &ClusterState, db: &Db) -> bool {
+        db.replica.as_ref().is_none_or(|server| !is_working(state, server))
+    }
+}
+
+fn has_lasted(time: Option<Span>, limit: Span) -> bool {
+    time.is_some_and(|time| time >= limit)
+}
+
+/// Returns the step that is due for a database.
+pub fn next_step(state: &ClusterState, name: &Name, db: &Db, seen: &Observation) -> Option<Step> {
+    let standby = db.standby().state;
+    if db.stopped || standby == StandbyState::TakingOver || is_disputed(state, name) {
+        return None;
+    }
+    if let Some(cause) = cause(state, name, db, seen).filter(|_| check_switch(state, name, db).is_ok()) {
+        return Some(Step::TakeOver(cause));
+    }
+    // Without a working primary, the replica may be the only copy, so it keeps its state and its place.
+    if seen.silent.is_some() || seen.has_lease_ended || state.disk_problem(&db.server).is_some() {
+        return None;
+    }
+    let is_gone = has_lasted(seen.unlinked, DETACH_AFTER) || seen.unlinked.is_some() && seen.alone.is_some();
+    let is_linked = seen.unlinked.is_none() && has_ready_replica(state, name, db);
+    match standby {
+        StandbyState::Joining if is_gone => Some(Step::Detach),
+        StandbyState::Synchronous if is_gone && db.failover == Failover::Auto || !is_synchronous(state, db) => Some(Step::Detach),
+        _ => replacement(state, name, db, seen).map(Step::Replace).or(match standby {
+            StandbyState::Detached if is_linked => Some(Step::Join),
+            StandbyState::Joining if is_linked => Some(Step::Confirm),
+            _ => None,
+        }),
+    }
+}
+
+/// Returns why the primary should be replaced. In the strict mode a drain is no cause, because writes would wait for a new copy.
+fn cause(state: &ClusterState, name: &Name, db: &Db, seen: &Observation) -> Option<Cause> {
+    let is_draining = db.failover == Failover::Auto && state.servers.get(&db.server).is_some_and(|spec| spec.draining);
+    let has_target = db.replica.as_ref().and_then(|server| state.servers.get(server)).is_some_and(|spec| spec.is_schedulable());
+    let causes = [
+        (seen.has_lease_ended, Cause::LeaseEnded),
+        (state.disk_problem(&db.server).is_some(), Cause::FailingDisk),
+        (has_lasted(seen.silent, SILENCE_MAX), Cause::Silence),
+        (current_report(state, name).is_some_and(|report| report.phase == Phase::Stopping), Cause::Shutdown),
+        (is_draining && has_target, Cause::Drain),
+    ];
+    causes.into_iter().find_map(|(applies, cause)| applies.then_some(cause))
+}
+
+fn has_ready_replica(state: &ClusterState, name: &Name, db: &Db) -> bool {
+    !Observation::is_alone(state, db) && replica_name(name).is_ok_and(|replica| is_ready(state, &replica))
+}
+
+/// Checks that a database's replica can take over now.
+pub fn check_switch(state: &ClusterState, name: &Name, db: &Db) -> Result<()> {
+    let refuse = |what: &str, hint: String| Err(Error::conflict(format!("{name} {what}")).hint(hint));
+    if !db.failover.is_automatic() {
+        return refuse("has no synchronous replica", format!("give it one: roost db set {name} --failover auto"));
+    }
+    if db.stopped {
+        return refuse("is stopped", format!("start it: roost db start {name}"));
+    }
+    if db.upgrades.active().is_some() || db.standby().state == StandbyState::TakingOver {
+        return refuse("is being upgraded or switched", "see: roost operation list".to_owned());
+    }
+    if !is_synchronous(state, db) || !has_ready_replica(state, name, db) || is_disputed(state, name) {
+        return refuse("has no replica that is ready and synchronous", format!("see: roost db show {name}"));
+    }
+    Ok(())
+}
+
+/// Returns the servers for a new replica, if one is due.
+fn replacement(state: &ClusterState, name: &Name, db: &Db, seen: &Observation) -> Option<Vec<Name>> {
+    let is_strict = db.failover == Failover::Strict;
+    let is_overdue = has_lasted(seen.alone, if is_strict { REPLACE_STRICT_AFTER } else { REPLACE_AFTER });
+    let is_due = match &db.replica {
+        _ if db.upgrades.active().is_some() => false,
+        None => is_overdue || !may_return(state, name, db),
+        Some(server) => {
+            // A replica that runs and cannot follow, for example because the primary has dropped its log, needs a fresh copy.
+            let is_broken = db.standby().state == StandbyState::Detached && has_lasted(seen.unlinked, REPLACE_AFTER);
+            is_overdue
+                || state.servers.get(server).is_none_or(|spec| spec.draining && !is_strict)
+                || is_broken && has_ready_replica(state, name, db)
+        }
+    };
+    is_due.then(|| replica_servers(state, name, db)).filter(|servers| !servers.is_empty())
+}
+
+/// Whether the former primary may be on a server that is away. No server that could take a replica has had the database then.
+fn may_return(state: &ClusterState, name: &Name, db: &Db) -> bool {
+    let volume = database_volume(name);
+    let may_have_data = |server: &Name| state.reports.get(server).is_none_or(|report| report.usage.volumes.contains(&volume));
+    state.servers.keys().any(|server| state.liveness(server) != Liveness::Alive && may_have_data(server))
+        && !replica_servers(state, name, db).iter().any(may_have_data)
+}

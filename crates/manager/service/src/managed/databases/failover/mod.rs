@@ -1,0 +1,226 @@
+//! Automatic fail-over: watches the instances that have it, and carries out the steps of [`plan::db_failover`].
+//!
+//! *Invariant:* a step is stored only if the instance's record is still the one for which it was checked.
+
+mod leases;
+mod takeover;
+
+pub(super) use leases::Leases;
+
+use super::{Databases, db_ref, promotion::replica_name};
+use crate::state::records;
+use admit::Actor;
+use api::{
+    ClusterState, Error, Name, Result, Span,
+    cluster::{event::EventReason, server::Liveness},
+    path,
+    primitives::name::database_volume,
+    resource::{Db, Kind, Record, db::StandbyState},
+    volume::database_lease::{RetireData, SettledLease},
+};
+use cluster::{Transaction, clock};
+use plan::db_failover::{self, Observation, Step};
+use serde::{Serialize, de::DeserializeOwned};
+use std::time::Duration;
+use tokio::{
+    io,
+    time::{Instant, timeout},
+};
+
+/// The actor of the steps that the manager takes by itself.
+static SYSTEM: Actor = Actor::system("databases");
+/// The timeout for a probe of a container or an agent.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The timeout for a primary's log position, which may follow a checkpoint, and for the replica to reach it.
+const POSITION_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time between two probes of a primary whose replica is synchronous and linked. Each probe starts a client of the engine.
+const CALM_INTERVAL: Duration = Duration::from_secs(2);
+/// The time between two probes of any other primary.
+const ALERT_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Since when each condition of an [`Observation`] has held.
+#[derive(Default)]
+pub struct Watch {
+    /// The placement times of the primary and the replica that the conditions are about.
+    subject: [u64; 2],
+    silent: Option<Instant>,
+    unlinked: Option<Instant>,
+    alone: Option<Instant>,
+}
+
+/// Records whether a condition holds, and returns for how long it has.
+fn track(since: &mut Option<Instant>, holds: bool) -> Option<Span> {
+    let now = base::env::timer();
+    *since = holds.then(|| since.unwrap_or(now));
+    since.map(|since| Span(u64::try_from((now - since).as_millis()).unwrap_or(u64::MAX)))
+}
+
+/// Stages the first of these specs whose containers are admitted, as the next version of a record that has not changed.
+fn stage_first(txn: &mut Transaction, seen: &Record, specs: impl FnOnce(&ClusterState, &Record) -> Vec<Db>) -> Result<Db> {
+    let state = txn.state();
+    let current = records::find(&state, Kind::Db, &seen.name)?;
+    if current.changed != seen.changed {
+        return Err(Error::conflict(format!("db {} was changed meanwhile", seen.name)));
+    }
+    let next = first_admitted(&state, &current, specs)?;
+    txn.put(&next)?;
+    records::db_spec(&next).cloned().ok_or_else(|| Error::failed(format!("{} is no database", seen.name)))
+}
+
+/// Returns the next version of a record, with the first admitted spec. `specs` gets that version, for its time.
+fn first_admitted(
+    state: &ClusterState,
+    current: &Record,
+    specs: impl FnOnce(&ClusterState, &Record) -> Vec<Db>,
+) -> Result<Record> {
+    let next = records::next_version(Some(current), &current.name, current.spec.clone(), None)?;
+    let mut refusal = Error::conflict(format!("{} has no synchronous replica", current.name));
+    for spec in specs(state, &next) {
+        let record = Record { spec: spec.into(), ..next.clone() };
+        match admit::resource::check(state, &record, clock::now()) {
+            Ok(()) => return Ok(record),
+            Err(error) => refusal = error,
+        }
+    }
+    Err(refusal)
+}
+
+/// Stages another state of an instance's replica, if its record has not changed. The containers stay where they are, so this needs
+/// no admission.
+fn stage_state(txn: &mut Transaction, seen: &Record, next: StandbyState) -> Result<()> {
+    let (state, name) = (txn.state(), &seen.name);
+    let current = records::find(&state, Kind::Db, name)?;
+    let db = records::db_spec(&current).filter(|_| current.changed == seen.changed);
+    let db = db.ok_or_else(|| Error::conflict(format!("db {name} was changed meanwhile")))?;
+    txn.put(&records::next_version(Some(&current), name, db_failover::with_state(&state, db, next).into(), None)?)
+}
+
+impl Databases {
+    /// Probes an instance, and takes the step that is due. Returns the time until the next call, or `None` if the instance has no
+    /// automatic fail-over.
+    pub async fn supervise(&self, name: &Name, watch: &mut Watch) -> Result<Option<Duration>> {
+        let state = self.cluster.state();
+        let Some((record, db)) = db_failover::automatic(&state).find(|(record, _)| record.name == *name) else { return Ok(None) };
+        let subject = [db.history.primary.0, db.history.replica.0];
+        if watch.subject != subject || db.stopped {
+            *watch = Watch { subject, ..Watch::default() };
+        }
+        if db.standby().state == StandbyState::TakingOver {
+            return self.resume_if_abandoned(record).await.map(|()| Some(ALERT_INTERVAL));
+        }
+        let is_linked = self.probe(&state, record, db).await;
+        let state = self.cluster.state();
+        let seen = Observation {
+            has_lease_ended: self.leases.remaining(name, db).is_none(),
+            silent: track(&mut watch.silent, is_linked.is_none()),
+            unlinked: track(&mut watch.unlinked, is_linked == Some(false)),
+            alone: track(&mut watch.alone, Observation::is_alone(&state, db)),
+        };
+        if let Some(step) = db_failover::next_step(&state, name, db, &seen) {
+            self.take_step(record, db, step).await?;
+        }
+        let is_calm = db.stopped || is_linked == Some(true) && db.standby().state == StandbyState::Synchronous;
+        let pause = if is_calm { CALM_INTERVAL } else { ALERT_INTERVAL };
+        Ok(Some(self.leases.remaining(name, db).map_or(pause, |left| pause.min(left.duration()))))
+    }
+
+    /// Tells the primary the current round, and returns whether a replica acknowledges its commits. Returns `None` if it does not
+    /// answer.
+    async fn probe(&self, state: &ClusterState, record: &Record, db: &Db) -> Option<bool> {
+        if db.stopped || state.liveness(&db.server) != Liveness::Alive {
+            return None;
+        }
+        let round = record.changed.0.to_string();
+        let answer = self.ask(&record.name, &["standby", &round, programs::database::commit_mode(db)], PROBE_TIMEOUT).await;
+        Some(answer.ok()? == "linked")
+    }
+
+    async fn take_step(&self, record: &Record, db: &Db, step: Step) -> Result<()> {
+        match step {
+            Step::Detach => self.store_state(record, StandbyState::Detached).await,
+            Step::Join => {
+                self.check_position(&record.name, &["position"]).await?;
+                self.store_state(record, StandbyState::Joining).await
+            }
+            Step::Confirm => self.confirm_replica(record, db).await,
+            Step::TakeOver(cause) => self.start_takeover(&SYSTEM, record, cause, false).await.map(drop),
+            Step::Replace(servers) => {
+                let replaced = self.cluster.transact(&SYSTEM, false, |txn| {
+                    let on = |server: &Name, next: &Record| db_failover::with_replica(db, Some(server), next.changed);
+                    let stored = stage_first(txn, record, |_, next| servers.iter().map(|server| on(server, next)).collect())?;
+                    let message = stored.replica.map(|server| format!("a new replica starts on {server}"));
+                    txn.event(db_ref(&record.name), EventReason::Changed, message.unwrap_or_default());
+                    Ok(())
+                });
+                replaced.await.map(drop)
+            }
+        }
+    }
+
+    async fn store_state(&self, record: &Record, next: StandbyState) -> Result<()> {
+        let stored = self.cluster.transact(&SYSTEM, false, |txn| {
+            match next {
+                StandbyState::Detached => {
+                    txn.event(db_ref(&record.name), EventReason::ReplicationFailed, "its replica is not synchronous")
+                }
+                StandbyState::Synchronous => txn.event(db_ref(&record.name), EventReason::Changed, "its replica is synchronous"),
+                StandbyState::Joining | StandbyState::TakingOver => {}
+            }
+            stage_state(txn, record, next)
+        });
+        stored.await.map(drop)
+    }
+
+    /// Records that the replica is synchronous, once it has all commits from before the primary began to wait.
+    async fn confirm_replica(&self, record: &Record, db: &Db) -> Result<()> {
+        let name = &record.name;
+        self.check_position(name, &["position", &record.changed.0.to_string()]).await?;
+        self.settle(&db.server, record).await?;
+        // Until the primary's agent knew of this replica, it may have renewed the lease by itself.
+        self.leases.extend(name, db);
+        self.store_state(record, StandbyState::Synchronous).await?;
+        let order = RetireData { volume: database_volume(name), directory: programs::database::set_aside_directory(db) };
+        let Some(server) = &db.replica else { return Ok(()) };
+        self.call_agent(server, "retire", &order).await
+    }
+
+    /// Fails unless the replica reaches the position that the primary prints for these arguments.
+    async fn check_position(&self, name: &Name, arguments: &[&str]) -> Result<()> {
+        let position = self.ask(name, arguments, POSITION_TIMEOUT).await?;
+        // The position becomes part of a statement in the replica.
+        if position.is_empty() || !position.bytes().all(|byte| byte.is_ascii_hexdigit() || b"/,-".contains(&byte)) {
+            return Err(Error::failed(format!("{name} has named no position in its log")));
+        }
+        self.ask(&replica_name(name)?, &["has_position", &position], POSITION_TIMEOUT).await.map(drop)
+    }
+
+    /// Has a server flush its assignment. Fails unless that is of this version of the instance's record.
+    async fn settle(&self, server: &Name, record: &Record) -> Result<SettledLease> {
+        let settled = self.lease_on(server, &record.name).await?;
+        if settled.round != record.changed.0 {
+            return Err(Error::conflict(format!("server {server} has not received the last change of {}", record.name)));
+        }
+        Ok(settled)
+    }
+
+    async fn lease_on(&self, server: &Name, name: &Name) -> Result<SettledLease> {
+        self.call_agent(server, "settle", &database_volume(name)).await
+    }
+
+    async fn call_agent<T: DeserializeOwned>(&self, server: &Name, verb: &str, order: &(impl Serialize + Sync)) -> Result<T> {
+        let (agent, url) = (self.agents.of(&self.cluster.state(), server)?, format!("{}:{verb}", path::VOLUMES));
+        let late = |_| Error::unreachable(format!("server {server} does not answer"));
+        timeout(PROBE_TIMEOUT, agent.post(&url, order)).await.map_err(late)?
+    }
+
+    /// Runs a subcommand of a container's script, and returns its output. Fails unless it succeeds in time.
+    async fn ask(&self, container: &Name, arguments: &[&str], limit: Duration) -> Result<String> {
+        let failure = || Error::failed(format!("{container} fails the check {}", arguments.first().copied().unwrap_or_default()));
+        let asked = async {
+            let (stream, mut output) = (self.open_script(container, arguments).await?, Vec::new());
+            wire::framing::exec::run(stream, io::empty(), &mut output).await?.success_or(failure())?;
+            Ok::<_, Error>(String::from_utf8_lossy(&output).trim().to_owned())
+        };
+        timeout(limit, asked).await.unwrap_or_else(|_| Err(failure()))
+    }
+}
