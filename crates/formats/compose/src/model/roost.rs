@@ -39,6 +39,8 @@ records! {
         engine: Engine = REQUIRED,
         server: String = REQUIRED,
         replica: String,
+        /// `manual`, `auto` or `strict`.
+        failover: String,
         image: String,
         database: String = REQUIRED,
         user: String = REQUIRED,

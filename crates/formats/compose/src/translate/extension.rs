@@ -110,7 +110,7 @@ fn secret(text: &str) -> Secret {
 /// Returns the spec of a database that every container of the cluster may connect to. The manager generates the password for
 /// replication.
 fn database(own: &roost::Database) -> Value {
-    json!({
+    let mut spec = json!({
         "engine": own.engine.as_str(),
         "server": own.server,
         "replica": given(&own.replica),
@@ -120,7 +120,11 @@ fn database(own: &roost::Database) -> Value {
         "users": {own.user.as_str(): {"databases": [own.database], "password": secret(&own.password)}},
         "replication": {},
         "tls": {"mode": "on"},
-    })
+    });
+    if let Some(mode) = given(&own.failover) {
+        spec["failover"] = mode.into();
+    }
+    spec
 }
 
 /// The cluster's names for the project's services and databases.

@@ -2,6 +2,7 @@
 
 mod by_slot;
 mod db_clients;
+mod db_failover;
 mod derived_state;
 mod expansion;
 mod explanations;

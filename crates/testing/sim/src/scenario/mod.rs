@@ -1,6 +1,7 @@
 //! The seeded run: a random workload under random faults, after which the cluster must come to rest.
 
 pub mod convergence;
+pub mod database_failover;
 mod expectations;
 mod faults;
 mod managers;

@@ -139,6 +139,11 @@ pub(crate) fn unreachable_since(a: Ipv4Addr, b: Ipv4Addr) -> Option<Instant> {
     })
 }
 
+/// Whether two pods can reach each other.
+pub(crate) fn connects_guests(a: Ipv4Addr, b: Ipv4Addr) -> bool {
+    guest(a).zip(guest(b)).is_some_and(|(a, b)| unreachable_since(a.host, b.host).is_none())
+}
+
 fn quality() -> Quality {
     TOPOLOGY.with_borrow(|topology| topology.quality)
 }

@@ -38,6 +38,9 @@ impl Instance {
             ["test_commit"] if self.volume.join(super::READ_ONLY_FILE).exists() => output.write_all(br#""read_only""#).await,
             ["test_commit"] => output.write_all(br#""committed""#).await,
             ["catch_up"] => self.catch_up(),
+            ["standby" | "position" | "has_position" | "is_complete" | "take_over", ..] => {
+                output.write_all(self.run_failover(arguments)?.as_bytes()).await
+            }
             ["is_level"] => self.check_level(input),
             ["upgrade_state"] => output.write_all(self.upgrade_state()?.as_bytes()).await,
             ["dump", _] if self.volume.join(super::LOCKED_FILE).exists() => std::future::pending().await,
@@ -57,7 +60,8 @@ impl Instance {
     /// Succeeds once the instance has data. A new replica copies its primary's.
     fn open(&self) -> io::Result<()> {
         if self.role() == "replica" && self.data().is_err() {
-            let copy = self.peers("primary").find_map(|primary| primary.data().ok());
+            let mut sources = self.peers("primary").filter(|primary| !self.is_automatic() || self.reaches(primary));
+            let copy = sources.find_map(|primary| primary.data().ok());
             copy.iter().filter(|data| data.version == self.engine.version).try_for_each(|data| self.store(data))?;
         }
         self.data().map(drop)
@@ -67,7 +71,7 @@ impl Instance {
         write_json(&self.file(TABLE_FILE), data)
     }
 
-    fn catch_up(&self) -> io::Result<()> {
+    pub(super) fn catch_up(&self) -> io::Result<()> {
         let Ok(received) = read_json(&self.file(RECEIVED_FILE)) else { return Ok(()) };
         self.store(&received).and_then(|()| fs::remove_file(self.file(RECEIVED_FILE)))
     }

@@ -4,6 +4,7 @@
 //! has no process of its own: it acts when its pod starts or stops, and when a command is run in it.
 
 mod commands;
+mod failover;
 mod runtime;
 mod settings;
 mod upgrade;
@@ -18,6 +19,7 @@ use driver::{fake::FakeRuntime, runtime::PodRun};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::{
     fs, io,
+    net::Ipv4Addr,
     path::{Path, PathBuf},
 };
 
@@ -92,6 +94,7 @@ fn write_json(file: &Path, value: &impl Serialize) -> io::Result<()> {
 #[derive(Clone)]
 pub struct Instance {
     id: InstanceId,
+    address: Ipv4Addr,
     /// The host's path of the volume.
     volume: PathBuf,
     /// The host's path of the projected files.
@@ -114,7 +117,8 @@ impl Instance {
         let main = pod.containers.first()?;
         let source = |target: &str| main.mounts.iter().find(|mount| mount.target == target).map(|mount| mount.source.clone());
         let (volume, config) = (source(DATA)?, source(SERVICE_CONFIG_DIR)?);
-        Some(Self { id: pod.id, volume, config, engine: read_json(&engine_file(main.layers.first()?)).ok()? })
+        let engine = read_json(&engine_file(main.layers.first()?)).ok()?;
+        Some(Self { id: pod.id, address: pod.address, volume, config, engine })
     }
 
     /// Returns `primary`, `replica` or `upgrade`.
@@ -166,6 +170,9 @@ impl Instance {
         change(&mut data.rows);
         data.position += 1;
         write_json(&self.file(TABLE_FILE), &data)?;
+        if self.is_automatic() {
+            return self.acknowledge();
+        }
         let mut replicas = self.peers("replica").filter(|replica| !replica.volume.join(DISCONNECTED_FILE).exists());
         replicas.try_for_each(|replica| write_json(&replica.file(RECEIVED_FILE), &data))
     }
@@ -194,6 +201,9 @@ impl Instance {
     fn start(&self) -> io::Result<()> {
         // The real runtime does not start a container if the source of a mount is missing.
         fs::metadata(&self.volume)?;
+        if self.is_automatic() {
+            self.start_failover()?;
+        }
         match self.role().as_str() {
             "primary" => self.start_primary()?,
             "replica" => self.set_aside_foreign_data()?,

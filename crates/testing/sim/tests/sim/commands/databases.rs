@@ -137,6 +137,19 @@ fn a_new_instance_gets_the_data_of_the_last_primary() {
 }
 
 #[test]
+fn a_switch_needs_automatic_failover() {
+    with_image(2, |lab| {
+        assert_says(lab, ADD, 0, "");
+        fails(lab, "db switch db", 4, "db has no synchronous replica");
+        assert_says(lab, "db set db --failover auto", 0, "");
+        fails(lab, "db replica db none", 4, "needs its replica for automatic fail-over");
+        fails(lab, "db set db rpl_semi_sync_master_timeout=1", 2, "a fail-over could lose commits");
+        eventually(TIMEOUT * 6, "the replica is synchronous", || lab.roost(&words("db switch db --dry-run")).code == 0);
+        assert_says(lab, "db switch db", 0, "db running on s2, replica on s1");
+    });
+}
+
+#[test]
 fn a_new_instance_follows_a_promotion() {
     with_image(2, |lab| {
         for line in [format!("{ADD} --replica s2").as_str(), "db stop db", "db promote db"] {

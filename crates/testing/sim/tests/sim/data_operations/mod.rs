@@ -3,6 +3,7 @@
 mod backups;
 mod changes;
 mod dumps;
+mod failover;
 pub mod fixtures;
 mod promotion;
 mod restore_advice;

@@ -4,8 +4,6 @@
 //! *Invariant:* only a replica that the store records as synchronous takes over.
 
 mod steps;
-#[cfg(test)]
-mod tests;
 
 pub use steps::{Cause, Observation, Step, check_switch, next_step};
 

@@ -1,0 +1,84 @@
+//! Tests the steps of a database with automatic fail-over.
+
+use super::{
+    proxy_instances::{put, run},
+    simulation::{World, name, world},
+};
+use crate::db_failover::{self, Cause, Observation, Step};
+use api::{
+    Span,
+    resource::{
+        Db, Record,
+        db::StandbyState::{self, Detached, Joining, Synchronous, TakingOver},
+    },
+    volume::Role,
+};
+use serde_json::json;
+use std::sync::Arc;
+
+const HEALTHY: Observation = Observation { has_lease_ended: false, silent: None, unlinked: None, alone: None };
+const LOST: Observation = Observation { has_lease_ended: true, silent: Some(Span::seconds(6)), ..HEALTHY };
+const UNLINKED: Observation = Observation { unlinked: Some(Span::seconds(3)), ..HEALTHY };
+
+/// Returns a cluster with the database `db` on s1, whose replica on s2 is in this state.
+fn cluster(failover: &str, standby: StandbyState) -> World {
+    let mut world = world("server s1 8G 4\nserver s2 8G 4\nserver s3 8G 4\nsettle");
+    let spec = json!({"engine": "mysql", "server": "s1", "replica": "s2", "failover": failover, "image": {"name": "db"}});
+    put(&mut world, "db", "db", spec).unwrap();
+    let (record, db) = db_failover::automatic(&world.state).next().unwrap();
+    let record = Record { spec: db_failover::with_state(&world.state, db, standby).into(), ..record.clone() };
+    world.state.records.insert(Arc::new(record));
+    world
+}
+
+fn db(world: &World) -> &Db {
+    db_failover::automatic(&world.state).next().unwrap().1
+}
+
+fn step(world: &World, seen: Observation) -> Option<Step> {
+    db_failover::next_step(&world.state, &name("db"), db(world), &seen)
+}
+
+#[test]
+fn only_a_synchronous_replica_takes_over() {
+    let steps = [Detached, Joining, Synchronous].map(|standby| step(&cluster("auto", standby), LOST));
+    assert_eq!(steps, [None, None, Some(Step::TakeOver(Cause::LeaseEnded))]);
+    let world = cluster("auto", Joining);
+    assert!(db_failover::promoted(&world.state, db(&world), false, world.now).is_empty());
+}
+
+#[test]
+fn a_replica_joins_before_it_is_confirmed() {
+    let steps = [Detached, Joining, Synchronous].map(|standby| step(&cluster("auto", standby), HEALTHY));
+    assert_eq!(steps, [Some(Step::Join), Some(Step::Confirm), None]);
+}
+
+#[test]
+fn only_the_automatic_mode_gives_up_a_synchronous_replica() {
+    assert_eq!(["auto", "strict"].map(|mode| step(&cluster(mode, Synchronous), UNLINKED)), [Some(Step::Detach), None]);
+}
+
+#[test]
+fn a_recovered_store_does_not_vouch_for_the_replica() {
+    let mut world = cluster("auto", Synchronous);
+    Arc::make_mut(&mut world.state.lost_ids).skipped.push(100..200);
+    assert_eq!([step(&world, LOST), step(&world, HEALTHY)], [None, Some(Step::Detach)]);
+}
+
+#[test]
+fn a_replica_is_replaced_only_while_the_primary_works() {
+    let (mut world, alone) = (cluster("auto", Detached), Some(Span::seconds(300)));
+    run(&mut world, "lose s2");
+    assert_eq!(step(&world, Observation { alone: Some(Span::seconds(299)), ..UNLINKED }), None);
+    assert_eq!(step(&world, Observation { alone, ..UNLINKED }), Some(Step::Replace(vec![name("s3")])));
+    assert_eq!(step(&world, Observation { alone, ..LOST }), None);
+}
+
+#[test]
+fn nothing_renews_the_lease_while_the_replica_takes_over() {
+    for (standby, renews, role) in [(Synchronous, true, Role::Copy), (TakingOver, false, Role::Pending)] {
+        let world = cluster("auto", standby);
+        assert_eq!(db_failover::may_renew(db(&world), &name("s1"), db_failover::epoch(db(&world))), renews);
+        assert_eq!(db_failover::assigned_leases(&world.state, &name("s2"))["db.db"].volume.role, role);
+    }
+}
