@@ -62,7 +62,7 @@ impl Fault {
 pub struct Injected<'a>(Option<Box<dyn FnOnce() + 'a>>);
 
 impl<'a> Injected<'a> {
-    fn new(undo: impl FnOnce() + 'a) -> Self {
+    pub fn new(undo: impl FnOnce() + 'a) -> Self {
         Self(Some(Box::new(undo)))
     }
 }
@@ -97,7 +97,7 @@ impl Injection {
     }
 }
 
-fn freeze(lab: &Lab, servers: &[&str], text: &str) -> Injected<'static> {
+pub fn freeze(lab: &Lab, servers: &[&str], text: &str) -> Injected<'static> {
     let all = servers.iter().flat_map(|server| lab.processes(server));
     let frozen: Vec<Process> = all.filter(|process| process.argv.join(" ").contains(text)).collect();
     assert!(!frozen.is_empty(), "no process on {servers:?} has {text:?} in its command line");
@@ -105,7 +105,7 @@ fn freeze(lab: &Lab, servers: &[&str], text: &str) -> Injected<'static> {
     Injected::new(move || frozen.iter().for_each(|process| process.try_signal(Signal::SIGCONT)))
 }
 
-fn drop_packets<'a>(lab: &'a Lab, packets: &str) -> Injected<'a> {
+pub fn drop_packets<'a>(lab: &'a Lab, packets: &str) -> Injected<'a> {
     let define = |server: &String| format!("define {server} = {}\n", lab.address(server));
     let rules = format!("table bridge fault {{\nchain pass {{\ntype filter hook forward priority 0\n{packets} drop\n}}\n}}\n");
     let script = String::from_iter(lab.servers().iter().map(define)) + &rules;

@@ -49,7 +49,7 @@ fn while_off(lab: &Lab, work: impl FnOnce(&str)) {
 }
 
 /// Moves the state directory of the database's server to an ext4 file system, which a test can freeze.
-fn add_disk(lab: &Lab) {
+pub fn add_disk(lab: &Lab) {
     while_off(lab, |image| {
         let script =
             format!("mkfs.ext4 -q -m 0 -N 80000 -d \"$0\" '{image}' 2G; mount -o loop '{image}' \"$0\"; chmod 711 \"$0\"");

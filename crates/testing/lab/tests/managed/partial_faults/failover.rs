@@ -1,0 +1,206 @@
+//! Injects faults into a database with automatic fail-over on `s2` and `s3`, while a client on each server writes numbered rows.
+
+use super::{
+    faults::{Injected, Injection, drop_packets, freeze},
+    shop::{self, DATABASE_SERVER},
+};
+use crate::{Login, TIMEOUT, ok, words};
+use api::cluster::server::Liveness;
+use base::env::now_millis;
+use lab::{Background, Lab, eventually};
+use std::{collections::BTreeSet, fs, thread::sleep, time::Duration};
+
+/// How long a fault is held in which nothing may take over. It is three leases.
+const HOLD: Duration = Duration::from_secs(15);
+/// Writes rows from the number `$0` on until the file `$1` exists, and prints each acknowledged one as a [`Commit`]. `$2` is the DNS
+/// server, and `$3` the client's command without its statement.
+const CLIENT: &str = r#"row=$0
+until [ -e "$1" ]; do
+    row=$((row + 1)) address=$(dig +short +time=1 +tries=1 "@$2" db.internal | grep '^[0-9.]*$') began=$(date +%s%3N)
+    [ -n "$address" ] && echo "INSERT INTO t VALUES ($row)" | timeout 5 env $3 -h "$address" && echo "$row $address $began $(date +%s%3N)"
+    sleep 0.1
+done"#;
+
+#[derive(Clone, Copy, Debug)]
+enum Fault {
+    PowerCut,
+    /// The replica loses its link, the primary commits alone, and then loses power.
+    PowerCutAlone,
+    PowerCutWithLeader,
+    ReplicaPowerCut,
+    Pause,
+    Partition,
+    NothingIn,
+    NothingOut,
+    ReadOnlyDisk,
+    Switch,
+}
+
+const FAULTS: [Fault; 10] = [
+    Fault::PowerCut,
+    Fault::PowerCutAlone,
+    Fault::Switch,
+    Fault::Partition,
+    Fault::PowerCutWithLeader,
+    Fault::ReplicaPowerCut,
+    Fault::Pause,
+    Fault::NothingIn,
+    Fault::NothingOut,
+    Fault::ReadOnlyDisk,
+];
+
+/// An acknowledged row, with the primary's address and the times of the request and the answer.
+#[derive(Debug)]
+struct Commit {
+    row: String,
+    address: String,
+    began: u64,
+    ended: u64,
+}
+
+struct Clients(Vec<Background>);
+
+impl Clients {
+    fn start(lab: &Lab, engine: &str, round: usize) -> Self {
+        let command = if engine == "mysql" {
+            "MYSQL_PWD=secret mysql -u ann -D shop"
+        } else {
+            "PGPASSWORD=secret psql -Xqw -v ON_ERROR_STOP=1 -U ann -d shop"
+        };
+        let stop = lab.files().join(format!("stop-{round}")).display().to_string();
+        let start = |(index, server): (usize, &String)| {
+            let (first, resolver) = (((round * 10 + index) * 100_000).to_string(), lab.resolver(server).to_string());
+            lab.exec_on(server, &["sh", "-c", CLIENT, &first, &stop, &resolver, command]).start()
+        };
+        Self(lab.servers().iter().enumerate().map(start).collect())
+    }
+
+    fn commits(&self) -> Vec<Commit> {
+        self.0.iter().flat_map(|client| parse(&client.stdout())).collect()
+    }
+
+    /// Waits until a request from after this call is acknowledged.
+    fn wait_for_commit(&self) {
+        let now = now_millis();
+        eventually(TIMEOUT * 2, "a row is acknowledged", || self.commits().iter().any(|commit| commit.began > now));
+    }
+
+    fn stop(self, lab: &Lab, round: usize) -> Vec<Commit> {
+        fs::write(lab.files().join(format!("stop-{round}")), "").unwrap();
+        self.0.into_iter().flat_map(|client| parse(&client.wait(TIMEOUT).stdout)).collect()
+    }
+}
+
+fn parse(output: &str) -> Vec<Commit> {
+    let commit = |line: &str| {
+        let [row, address, began, ended] = words(line)[..] else { return None };
+        Some(Commit { row: row.to_owned(), address: address.to_owned(), began: began.parse().ok()?, ended: ended.parse().ok()? })
+    };
+    output.lines().filter_map(commit).collect()
+}
+
+fn server_of(lab: &Lab, container: &str) -> String {
+    lab.container(container).server.unwrap().to_string()
+}
+
+fn wait_until_healed(lab: &Lab) {
+    eventually(TIMEOUT * 5, "the replica is synchronous", || lab.roost(&words("db switch db --dry-run")).code == 0);
+    eventually(TIMEOUT, "every server is back", || lab.server_views().iter().all(|view| view.liveness == Liveness::Alive));
+}
+
+/// Runs a command of the sandbox on a server, and its opposite when the result is dropped.
+fn sandbox<'a>(lab: &'a Lab, server: &'a str, [harm, cure]: [&'static str; 2]) -> Injected<'a> {
+    lab.sandbox(&[harm, server]).run().assert_code(0);
+    Injected::new(move || drop(lab.sandbox(&[cure, server]).run().assert_code(0)))
+}
+
+/// Injects a fault, and holds it until a row is acknowledged again.
+fn inject(lab: &Lab, fault: Fault, clients: &Clients) {
+    let (primary, replica) = (server_of(lab, "db"), server_of(lab, "db-replica"));
+    let power_cut = || sandbox(lab, &primary, ["kill", "start"]);
+    let _injected = match fault {
+        Fault::PowerCut => vec![power_cut()],
+        Fault::PowerCutAlone => {
+            let link = drop_packets(lab, &format!("ip saddr ${primary} ip daddr ${replica} udp dport 4789"));
+            clients.wait_for_commit();
+            let _off = power_cut();
+            drop(link);
+            // A wrong promotion in this time would lack the row that was just acknowledged.
+            return sleep(HOLD);
+        }
+        Fault::PowerCutWithLeader => {
+            let leader = lab.json(&["cluster", "status"])["leader"].as_str().unwrap().to_owned();
+            vec![freeze(lab, &[&leader], "roost manager"), power_cut()]
+        }
+        Fault::ReplicaPowerCut => vec![sandbox(lab, &replica, ["kill", "start"])],
+        Fault::Pause => vec![freeze(lab, &[&primary], "")],
+        Fault::Partition => vec![sandbox(lab, &primary, ["cut", "heal"])],
+        Fault::NothingIn => vec![drop_packets(lab, &format!("ip daddr ${primary}"))],
+        Fault::NothingOut => vec![drop_packets(lab, &format!("ip saddr ${primary}"))],
+        Fault::ReadOnlyDisk => vec![Injection::ReadOnlyDisk.apply(lab)],
+        Fault::Switch => {
+            ok(lab, "db switch db");
+            Vec::new()
+        }
+    };
+    clients.wait_for_commit();
+}
+
+/// Asserts that no primary has acknowledged a row after another one has taken over from it.
+fn assert_one_primary(commits: &[Commit]) {
+    let precedes = |one: &str, other: &str| {
+        let of = |address: &str| Vec::from_iter(commits.iter().filter(|commit| commit.address == address));
+        of(one).iter().map(|commit| commit.ended).min() < of(other).iter().map(|commit| commit.began).max()
+    };
+    let addresses = BTreeSet::from_iter(commits.iter().map(|commit| commit.address.as_str()));
+    for (one, other) in addresses.iter().flat_map(|one| addresses.iter().map(move |other| (one, other))) {
+        assert!(one == other || !precedes(one, other) || !precedes(other, one), "{one} and {other} took turns: {commits:?}");
+    }
+}
+
+fn check_faults(engine: &str, app: &str, count: usize) {
+    let lab = &Lab::up_with(3, &["--managers", "3"]);
+    shop::add_disk(lab);
+    lab.import_app_image(app);
+    ok(lab, &format!("db add {engine} s2 ann shop -n db -p secret -a 10.0.0.0/16 --replica s3 --failover auto"));
+    let (ann, mut acknowledged) =
+        (Login { engine, instance: "db", user: "ann", password: "secret", database: "shop" }, Vec::new());
+    ann.query(lab, "s1", "CREATE TABLE t (n BIGINT PRIMARY KEY)");
+    wait_until_healed(lab);
+    for (round, fault) in FAULTS.into_iter().cycle().take(count).enumerate() {
+        if matches!(fault, Fault::ReadOnlyDisk) && server_of(lab, "db") != DATABASE_SERVER {
+            ok(lab, "db switch db");
+            wait_until_healed(lab);
+        }
+        let clients = Clients::start(lab, engine, round);
+        clients.wait_for_commit();
+        inject(lab, fault, &clients);
+        wait_until_healed(lab);
+        let commits = clients.stop(lab, round);
+        let times = Vec::from_iter(BTreeSet::from_iter(commits.iter().map(|commit| commit.ended)));
+        eprintln!("{round} {fault:?}: writes paused for {:?} ms", times.windows(2).map(|pair| pair[1] - pair[0]).max());
+        assert_one_primary(&commits);
+        acknowledged.extend(commits.into_iter().map(|commit| commit.row));
+        let present = ann.query(lab, "s1", "SELECT n FROM t");
+        let present = BTreeSet::from_iter(present.lines());
+        let lost = Vec::from_iter(acknowledged.iter().filter(|row| !present.contains(row.as_str())));
+        assert!(lost.is_empty(), "{fault:?} has lost {lost:?}");
+    }
+}
+
+#[test]
+fn postgresql_loses_no_commit_in_a_power_cut() {
+    check_faults("postgresql", "postgresql", 1);
+}
+
+#[test]
+#[ignore = "long: injects 100 faults into PostgreSQL"]
+fn postgresql_loses_no_commit_in_a_hundred_faults() {
+    check_faults("postgresql", "postgresql", 100);
+}
+
+#[test]
+#[ignore = "long: injects 50 faults into MariaDB"]
+fn mariadb_loses_no_commit_in_fifty_faults() {
+    check_faults("mysql", "mariadb", 50);
+}
