@@ -71,9 +71,7 @@ start)
     ( (exec 8>&- && attend) &)
     [ -p /dev/shm/leftovers ] || mkfifo -m 600 /dev/shm/leftovers
     ( (exec 8>&- && remove_leftovers_on_request) &)
-    if is_automatic; then start_failover; fi
-    # shellcheck disable=SC2086
-    serve_with "$settings/starting" /etc/roost ${failover_options:-}
+    if is_automatic; then start_failover; else serve_with "$settings/starting" /etc/roost; fi
     ;;
 open)
     until answers; do sleep 0.1; done
@@ -113,7 +111,7 @@ test_commit)
 check | trial | refusal | convert | upgrade_state | remove_leftovers)
     "$@"
     ;;
-standby | position | has_position | is_complete | await_complete | take_over)
+standby | position | has_position | is_complete | await_complete | take_over | shut_down)
     "$@"
     ;;
 catch_up | is_level | dump | drop | shell)

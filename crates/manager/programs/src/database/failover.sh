@@ -13,13 +13,13 @@ rejoin() {
     sync -f "$volume"
 }
 
-# Runs before the server starts.
+# Runs the server.
 start_failover() {
     if [ "$role" = primary ]; then
         cut -d ' ' -f 1,2 /etc/roost/commits > /dev/shm/commits
-        prepare_primary "$(commit_mode)"
+        serve_primary
     else
-        prepare_replica
+        serve_replica
     fi
 }
 

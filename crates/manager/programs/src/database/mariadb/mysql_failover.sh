@@ -1,5 +1,5 @@
 # MariaDB's part of failover.sh. Commits wait while semi-synchronous replication is enabled, and its timeout never ends that.
-# shellcheck shell=sh disable=SC2154,SC2034
+# shellcheck shell=sh disable=SC2154
 
 # Any replica's acknowledgement counts, so a former replica must not be able to connect.
 replication_password() { { cat /etc/roost/replication && echo "$term"; } | sha256sum | cut -c 1-32; }
@@ -7,20 +7,37 @@ replication_password() { { cat /etc/roost/replication && echo "$term"; } | sha25
 turn_into_replica() { touch "$data/copied" "$data/rejoins"; }
 
 # With the replica's half enabled, some versions remove transactions from the log in a crash recovery, although the replica has them.
-prepare_primary() {
-    failover_options='--rpl-semi-sync-master-enabled=0 --rpl-semi-sync-slave-enabled=0 --rpl-semi-sync-master-wait-no-slave=1
-        --rpl-semi-sync-master-wait-point=AFTER_SYNC --rpl-semi-sync-master-timeout=3155760000000'
+#
+# The server must not get the stop signal. It would end the wait for the replica, and could acknowledge the commits of that group.
+serve_primary() {
+    rm -f /dev/shm/admitted
+    serve_with "$settings/starting" /etc/roost --rpl-semi-sync-master-enabled=0 --rpl-semi-sync-slave-enabled=0 \
+        --rpl-semi-sync-master-wait-no-slave=1 --rpl-semi-sync-master-wait-point=AFTER_SYNC --rpl-semi-sync-master-timeout=3155760000000 &
+    engine=$!
+    trap stop_primary INT TERM
+    wait "$engine"
 }
 
+stop_primary() {
+    trap '' INT TERM
+    if [ ! -e /dev/shm/admitted ]; then kill -TERM "$engine" || true; else "$0" shut_down || kill -KILL "$engine" || true; fi
+    wait "$engine"
+    exit
+}
+
+# Fails if commits still wait after five seconds, because the shutdown would wait with them.
+shut_down() { sql -e 'SET lock_wait_timeout = 5; SET GLOBAL read_only = 1; SHUTDOWN WAIT FOR ALL SLAVES'; }
+
 # A stopping replica first tries to reach its primary, which may be gone.
-prepare_replica() {
-    failover_options=--rpl-semi-sync-slave-kill-conn-timeout=1
+serve_replica() {
     ( (exec 8>&- && until "$0" await_complete 2> /dev/null; do sleep 1; done) &)
+    serve_with "$settings/starting" /etc/roost --rpl-semi-sync-slave-kill-conn-timeout=1
 }
 
 # Until now the server was read-only for clients, and Roost's own statements did not wait.
 admit_writes() {
     [ "$role" = primary ] || return 0
+    touch /dev/shm/admitted
     set_commit_mode "$(commit_mode)"
     sql -e 'SET GLOBAL read_only = 0'
 }

@@ -15,13 +15,14 @@ write_commit_mode() {
     mv /dev/shm/commits.conf.new /dev/shm/commits.conf
 }
 
-prepare_primary() {
-    write_commit_mode "$1"
+serve_primary() {
+    write_commit_mode "$(commit_mode)"
     line="include_if_exists = '/dev/shm/commits.conf'"
     grep -qxF "$line" "$data/postgresql.conf" || echo "$line" >> "$data/postgresql.conf"
+    serve_with "$settings/starting" /etc/roost
 }
 
-prepare_replica() { :; }
+serve_replica() { serve_with "$settings/starting" /etc/roost; }
 admit_writes() { :; }
 
 set_commit_mode() {
