@@ -48,13 +48,20 @@ pub fn trash_warning(binary: &Binary, state: &ClusterState) -> Option<String> {
 /// Names the objects that keep a cluster from returning to release 0.2.0.
 fn added_in_0_3(state: &ClusterState) -> Vec<String> {
     let settings = [site_options(state), providers_and_ipv6(state), ipv6_settings(state), s3_settings(state)].concat();
-    [linked_files(state), settings, data_of_debian_13(state), automatic_failover(state)].concat()
+    [linked_files(state), settings, data_of_debian_13(state), automatic_failover(state), database_extensions(state)].concat()
 }
 
 /// Names the databases whose fail-over mode release 0.2.0 cannot decode.
 fn automatic_failover(state: &ClusterState) -> Vec<String> {
     let all = crate::resource::db::failover::automatic(state);
     all.map(|(record, db)| format!("db {} (failover {})", record.name, db.failover.as_str())).collect()
+}
+
+/// Names the databases with a list of extensions, which release 0.2.0 cannot decode.
+fn database_extensions(state: &ClusterState) -> Vec<String> {
+    let has_any = |spec: &Spec| matches!(spec, Spec::Db(db) if !db.extensions.is_empty());
+    let databases = state.records.of_kind(Kind::Db).filter(|record| has_any(&record.spec));
+    databases.map(|record| format!("db {} (extensions)", record.name)).collect()
 }
 
 /// Names the backups with settings that release 0.2.0 cannot decode.

@@ -99,6 +99,21 @@ fn a_release_that_would_not_link_a_kept_file_is_refused() {
 }
 
 #[test]
+fn a_release_without_extensions_is_refused_while_a_database_lists_one() {
+    let mut old = binary("old");
+    "0.2.0".clone_into(&mut old.facts.version);
+    let check = |extensions: &[&str]| {
+        let spec = serde_json::json!({"engine": "postgresql", "server": "s1", "extensions": extensions});
+        let record = serde_json::json!({"name": "shop", "generation": 1, "created": 0, "changed": 0, "kind": "db", "spec": spec});
+        let mut state = api::ClusterState::default();
+        state.records.insert(api::json::from_value::<api::resource::Record>(record).unwrap().into());
+        earlier_release::check_objects(&old, &state)
+    };
+    assert!(check(&["postgis"]).unwrap_err().message.contains("db shop (extensions)"));
+    assert!(check(&[]).is_ok());
+}
+
+#[test]
 fn a_release_that_would_run_data_on_an_older_debian_is_refused() {
     use api::{
         spec::{ContainerTemplate, ImageRef, JobSpec, Mount, PodTemplate},

@@ -2,7 +2,10 @@
 //!
 //! Another release has other major versions and other collations, so only an explicit upgrade may move data to it.
 
-use super::defaults::{app_of, of_engine, of_engine_in};
+use super::{
+    defaults::{app_of, extensions_of, of_engine, of_engine_in, with_extensions},
+    extensions,
+};
 use api::{
     ClusterState, Error, Name, Result,
     primitives::name::database_volume,
@@ -36,7 +39,11 @@ pub fn for_new_database(state: &ClusterState, name: &Name, engine: Engine) -> Re
         return of_engine(engine, None);
     }
     let release = last_image(state, &volume).map_or(Packages::OLDEST, Packages::release_of);
-    own_image_of_deleted(state, name, engine).map_or_else(|| of_engine_in(engine, release), Ok)
+    if let Some(own) = own_image_of_deleted(state, name, engine) {
+        return Ok(own);
+    }
+    let (plain, used) = (of_engine_in(engine, release)?, last_image(state, &volume).map(extensions_of).unwrap_or_default());
+    Ok(with_extensions(&plain.name, &used)?.unwrap_or(plain))
 }
 
 /// Returns the release of each part of an app that has data or is a job built from packages, by its name in the project.
@@ -74,6 +81,8 @@ pub fn keep_images(state: &ClusterState, objects: &mut [StackObject]) -> Result<
         let Ok(name) = object.name.parse::<Name>() else { continue };
         if object.kind == Kind::Db.into() {
             keep_database_image(state, &name, &mut object.spec)?;
+            let stored = state.records.get(Kind::Db, &name).map(|record| &record.spec);
+            extensions::provide_in_stack(&mut object.spec, if let Some(Spec::Db(db)) = stored { Some(db) } else { None })?;
             continue;
         }
         let record = state.records.managed(&name).filter(|record| object.kind == record.spec.kind().into());
@@ -160,6 +169,13 @@ mod tests {
         ] {
             assert_eq!(chosen(&with_volume(deleted, writer)), expected, "{deleted:?} {writer:?}");
         }
+    }
+
+    #[test]
+    fn kept_data_keeps_the_packages_of_its_extensions() {
+        let extended = with_extensions(&image_of("trixie"), &api::resource::db::Extension::ALL.into()).unwrap().unwrap();
+        let state = with_volume(None, Some(extended.name.as_str()));
+        assert_eq!(for_new_database(&state, &name(), Engine::Postgresql).unwrap(), extended);
     }
 
     #[test]

@@ -11,6 +11,7 @@ pub mod defaults;
 pub mod egress;
 pub mod existing_data;
 mod export;
+pub mod extensions;
 mod follow;
 mod incoming;
 mod names;

@@ -156,6 +156,7 @@ fn visit_db(db: &mut Db, action: NameAction) -> Result<()> {
         image: _,
         allow: _,
         databases: _,
+        extensions: _,
         users: _,
         replication: _,
         publish: _,

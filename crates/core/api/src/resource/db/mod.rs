@@ -1,11 +1,13 @@
 //! The database resource: an instance of MariaDB or PostgreSQL, with its users and an optional replica.
 
 pub(crate) mod client;
+mod extension;
 mod failover;
 pub mod settings;
 mod tls;
 mod upgrade;
 
+pub use extension::{Extension, Extensions};
 pub use failover::{Failover, Standby, StandbyState};
 pub use settings::{Limits, Settings};
 pub use tls::{DbTls, TlsMode};
@@ -62,6 +64,10 @@ pub struct Db {
     /// The instance's databases. Removing one from this list does not delete its data.
     #[serde(default)]
     pub databases: BTreeSet<String>,
+    /// The PostgreSQL extensions that each of `databases` gets. Adding one to an image that Roost has built starts an upgrade to
+    /// an image with its package. Removing one from this list drops nothing.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub extensions: Extensions,
     /// The instance's users, by name.
     #[serde(default)]
     pub users: BTreeMap<String, Account>,
@@ -192,6 +198,7 @@ impl Resource for Db {
         if self.replica.as_ref() == Some(&self.server) {
             out.push(format!("the primary is on {}: put the replica on another server", self.server));
         }
+        out.extend(extension::validate(self));
         out.extend(settings::validate(self));
         out.extend(failover::validate(self));
         out.extend(self.tls.validate());

@@ -3,6 +3,7 @@
 mod change;
 mod clients;
 mod data;
+mod extensions;
 mod lifecycle;
 mod settings;
 mod upgrade;
@@ -25,7 +26,10 @@ use api::{
     network::request_chain::control_command,
     path,
     primitives::name::database_volume,
-    resource::{Db, Kind, Spec, db::Engine},
+    resource::{
+        Db, Kind, Spec,
+        db::{Engine, Extension},
+    },
     view::{ChangeSummary, ServerView},
 };
 use clap::{Args, Subcommand, ValueEnum};
@@ -80,6 +84,7 @@ pub enum Command {
     Life(lifecycle::Command),
     #[command(flatten)]
     Settings(settings::Command),
+    Extensions(extensions::ExtensionsArgs),
     Upgrade(upgrade::UpgradeArgs),
 }
 
@@ -124,6 +129,9 @@ pub struct AddArgs {
     /// The major version: 10.11 or 11.8 of MariaDB, 15 or 17 of PostgreSQL (default: that of existing data, or the newer)
     #[arg(long, value_name = "VERSION", conflicts_with = "image")]
     pub engine_version: Option<String>,
+    /// Create this PostgreSQL extension in each database: pgvector or postgis; can be repeated
+    #[arg(long = "extension", value_name = "NAME")]
+    pub extensions: Vec<Extension>,
     #[command(flatten)]
     pub settings: settings::SettingsArgs,
     #[command(flatten)]
@@ -196,6 +204,7 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
         Command::Data(command) => data::run(client, command).await,
         Command::Life(command) => lifecycle::run(client, command).await,
         Command::Settings(command) => settings::run(client, command).await,
+        Command::Extensions(args) => extensions::run(client, args).await,
         Command::Upgrade(args) => upgrade::run(client, args).await,
     }
 }
@@ -215,6 +224,7 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
         image: requested_image(args.image),
         allow: args.allow.iter().map(|range| range.0).collect(),
         databases: [args.database].into(),
+        extensions: args.extensions.into_iter().collect(),
         users: [(args.user, account)].into(),
         clients: args.allow.named_clients(),
         replication: Default::default(),

@@ -18,4 +18,14 @@ pub fn add_files(dir: &mut ConfigDir, spec: &Db, replica: Option<Ipv4Net>) {
     dir.add_text("wanted.sql", sql::wanted(spec));
     let kind = if spec.tls.mode == TlsMode::Required { "\nhostssl " } else { "\nhost " };
     dir.add_text("pg_hba.conf", sql::hba(spec, replica).replace("\nhost ", kind));
+    add_extensions(dir, spec);
+}
+
+/// Adds the list of extensions and the script that creates them, if the instance has any.
+fn add_extensions(dir: &mut ConfigDir, spec: &Db) {
+    let names: Vec<&str> = spec.extensions.iter().map(|one| one.sql_name()).collect();
+    if !names.is_empty() {
+        dir.add_text("extensions", format!("{}\n", names.join(" ")));
+        dir.add_text("extensions.sh", include_str!("postgresql_extensions.sh"));
+    }
 }

@@ -90,7 +90,8 @@ apply() {
         done
     } | sql > /dev/null
     # A failure is reported for a change, and does not keep the server from opening.
-    adopt_databases || [ ! -e /dev/shm/ready ]
+    adopt_databases || [ ! -e /dev/shm/ready ] || return 1
+    [ ! -e /etc/roost/extensions ] || { . /etc/roost/extensions.sh && create_extensions; } || [ ! -e /dev/shm/ready ]
 }
 
 # Hands each granted database that an administrator has created to its owner role, with its objects. The database changes hands last,

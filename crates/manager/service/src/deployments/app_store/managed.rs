@@ -83,6 +83,7 @@ pub fn database(state: &ClusterState, one: &mut ConfiguredPart, before: Option<&
         allow: vec![state.cluster.as_ref()?.range],
         clients: Vec::new(),
         databases: account.databases.clone(),
+        extensions: Default::default(),
         users: [(told(&serves.user)?, account)].into(),
         replication: secret(hex::encode(base::env::random_bytes::<16>())),
         publish: Vec::new(),

@@ -96,7 +96,8 @@ impl Subject {
             return Some(Self::Settings(Fallback::of(before)));
         }
         let has_same_clients = before.allow == after.allow && before.clients == after.clients;
-        (!has_same_clients || before.users != after.users || before.databases != after.databases).then_some(Self::Access)
+        let has_same_databases = before.databases == after.databases && before.extensions == after.extensions;
+        (!has_same_clients || before.users != after.users || !has_same_databases).then_some(Self::Access)
     }
 
     const fn fallback(&self) -> Option<&Fallback> {

@@ -111,6 +111,7 @@ impl Databases {
         let started = self.cluster.transact(actor, dry_run, |txn| {
             let state = txn.state();
             let before = find_db(&state, name)?;
+            crate::images::extensions::check_upgrade(image, before)?;
             let spec = Db { image: ImageRef { name: name.project().qualify(image)?, digest: None }, ..before.clone() };
             let record = records::upserted(&self.cluster, &state, name, spec.into())?;
             if records::db_spec(&record) == Some(before) {

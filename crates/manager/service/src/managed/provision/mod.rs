@@ -8,7 +8,7 @@ mod rules;
 pub use moving::ProxyMove;
 
 use crate::{
-    images::{defaults as default_images, own_binary::stage_placeholder},
+    images::{defaults as default_images, extensions, own_binary::stage_placeholder},
     infrastructure::agents::Agents,
     managed::databases::{Inherited, inherit_users},
     state::{
@@ -129,7 +129,8 @@ impl Provisioner {
     pub async fn engine_image(&self, actor: &Actor, name: &Name, version: &str, dry_run: bool) -> Result<Provisioned> {
         let record = records::find(&self.cluster.state(), Kind::Db, name)?;
         let db = records::db_spec(&record).ok_or_else(|| Error::not_found(format!("no db {name}")))?;
-        let images = vec![default_images::of_engine(db.engine, Some(version))?.name];
+        let plain = default_images::of_engine(db.engine, Some(version))?;
+        let images = vec![extensions::replacement(&plain.name, &db.extensions, Some(db))?.unwrap_or(plain).name];
         let (id, missing) = (ResourceId { kind: Kind::Db, name: name.clone() }, self.missing(name, &images)?);
         let mut changed = ChangeSummary { unchanged: true, ..ChangeSummary::default() };
         if !missing.is_empty() {

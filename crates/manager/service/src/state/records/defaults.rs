@@ -3,6 +3,7 @@
 use crate::images::{
     defaults::{of_app, of_engine},
     existing_data::for_new_database,
+    extensions,
 };
 use api::{
     ClusterState, Name, Result,
@@ -69,7 +70,10 @@ pub fn fill_images(spec: &mut Spec, stored: Option<&Spec>) -> Result<()> {
         _ => None,
     };
     match spec {
-        Spec::Db(db) => fill(&mut db.image, known, || of_engine(db.engine, None)),
+        Spec::Db(db) => {
+            fill(&mut db.image, known, || of_engine(db.engine, None))?;
+            extensions::provide(db, if let Some(Spec::Db(before)) = stored { Some(before) } else { None })
+        }
         Spec::Webserver(webserver) => fill_proxy(&mut webserver.image, known, "nginx"),
         Spec::Lb(lb) if lb.engine != Engine::L4 => fill_proxy(lb.image.get_or_insert_default(), known, lb.engine.as_str()),
         _ => Ok(()),

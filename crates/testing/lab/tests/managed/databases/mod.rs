@@ -1,6 +1,7 @@
 //! Runs the same lifecycle tests against MariaDB and PostgreSQL, using each engine's own client.
 
 pub mod clients;
+mod extensions;
 pub mod promotion;
 pub mod settings;
 pub mod trash;
