@@ -7,7 +7,7 @@ use crate::{
 use api::{
     Bytes, Cpu, Error, Result, Span,
     backup::Location,
-    resource::{Kind, Site},
+    resource::{Kind, Site, db::Extension},
     spec::{Guard, validate},
     stack::ApplicationView,
 };
@@ -93,6 +93,19 @@ pub struct Choices {
     /// Image of the database instead of the one that Roost builds
     #[arg(long, value_name = "IMAGE")]
     pub database_image: Option<String>,
+    /// Create this PostgreSQL extension in the application's databases: pgvector or postgis; can be repeated
+    #[arg(long = "extension", value_name = "NAME")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub extensions: Vec<Extension>,
+    /// Add a database to the application's instance, as in cache for CACHE_DATABASE_URL; can be repeated, and none removes the variables
+    #[arg(long = "extra-database", value_name = "NAME")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub extra_databases: Vec<String>,
+    /// Run Valkey with a password and a volume, and give the application REDIS_URL
+    #[arg(long, value_name = "yes|no", value_parser = BoolishValueParser::new(), hide_possible_values = true)]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "yes")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub valkey: Option<bool>,
     /// For a Compose file: the service that gets the site and the scaling rule
     #[arg(long, value_name = "NAME")]
     pub service: Option<String>,
@@ -202,14 +215,20 @@ impl Choices {
         notes.exchange("port", &mut self.port);
         notes.exchange("health", &mut self.health);
         notes.exchange("database", &mut self.database);
+        notes.exchange("valkey", &mut self.valkey);
         notes.exchange("service", &mut self.service);
     }
 
     /// Completes the flags with those of earlier runs, except for the variables in `removed`, and checks them.
     pub(crate) fn recall(&mut self, deployed: &Deployed, reset: bool, removed: &[String]) -> Result<()> {
         let mut notes = Notes(deployed.main_job().map(|job| job.annotations.clone()).unwrap_or_default());
-        // An app would start without its data, so even a reset keeps the kind of database.
+        // An app would start without its data, so even a reset keeps its databases.
         notes.exchange("database", &mut self.database);
+        notes.exchange("valkey", &mut self.valkey);
+        match self.extra_databases.iter().position(|name| name == NONE) {
+            Some(at) => drop(self.extra_databases.remove(at)),
+            None => self.extra_databases.extend(notes.list("extra-database")),
+        }
         self.is_reset = reset;
         if reset {
             notes.0.clear();
@@ -265,6 +284,10 @@ impl Choices {
         if let Some(path) = self.volumes.iter().find(|path| path.contains(':') || path.trim_matches('/').is_empty()) {
             return Err(Error::usage(format!("--volume {path} must be one directory of the container, as in /data")));
         }
+        let is_plain = |name: &str| name.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_');
+        if !self.extra_databases.iter().all(|name| is_plain(name) && name.starts_with(char::is_alphabetic) && name != NONE) {
+            return Err(Error::usage("--extra-database takes a name of a-z, 0-9 and _ that begins with a letter, as in cache"));
+        }
         self.backup_to.iter().filter(|to| *to != NONE).try_for_each(|to| Location::parse(to).map(drop))
     }
 
@@ -275,6 +298,7 @@ impl Choices {
         notes.exchange("backup-to", &mut self.backup_to.clone().filter(|to| to == NONE));
         notes.set_list("volumes", self.volumes.iter());
         notes.set_list("ephemeral", self.ephemeral.iter());
+        notes.set_list("extra-database", self.extra_databases.iter());
         notes.set_list("scale", self.scale.iter());
         notes.set_list("random-env", self.random_variables.iter());
         notes.set_list("env", self.variables.keys().chain(&self.secret_variables));

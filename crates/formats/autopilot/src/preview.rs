@@ -75,7 +75,9 @@ pub fn request(
         .filter(|(names, _)| !names.is_empty())
         .map(|(names, what)| format!("the preview {what}: {}", names.join(", ")));
     let text = |path: &str| Some(database(production)?.spec.pointer(path)?.as_str()?.to_owned());
+    let extensions = database(production).and_then(|db| Vec::deserialize(&db.spec["extensions"]).ok()).unwrap_or_default();
     let choices = Choices {
+        extensions,
         url: vec![url(settings, preview.as_str())?],
         min: Some(1),
         max: Some(1),

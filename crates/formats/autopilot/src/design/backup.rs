@@ -95,7 +95,8 @@ pub fn add(draft: &mut Draft, facts: &Facts) -> Result<Vec<Name>> {
     let to = repository(&facts.name, &facts.choices, &facts.cluster.own);
     volumes::place(draft, facts, &Location::parse(&to)?);
     // A proof starts its copy without a network, where a program that needs another part cannot become healthy.
-    let is_alone = (draft.others.is_empty() || draft.processes.is_some()) && draft.all(Kind::Db).next().is_none();
+    let has_database = draft.all(Kind::Db).next().is_some() || facts.choices.valkey == Some(true);
+    let is_alone = (draft.others.is_empty() || draft.processes.is_some()) && !has_database;
     let (all, mut fresh) = (subjects(draft)?, Vec::new());
     for subject in &all {
         let name = name_for(subject, draft, facts)?;

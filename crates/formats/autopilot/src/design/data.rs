@@ -12,13 +12,18 @@ use crate::{
 use api::{
     Error, Name, Result,
     object::ObjectKind,
-    resource::{Kind, db::Engine},
+    resource::{
+        Kind,
+        db::{Engine, Extensions},
+    },
     stack::{
         StackObject,
         generated::{Generator, PASSWORD_FROM},
     },
 };
-use serde_json::json;
+use serde::Deserialize as _;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
 /// The name of the application's database, and of its user.
 pub const ACCOUNT: &str = "app";
@@ -115,8 +120,9 @@ pub fn add_guessed_database(draft: &mut Draft, facts: &Facts, files: Option<&Fil
     };
     let password = add_database(draft, facts, &Database { name: &name, engine, client: &facts.name, has_tls: true })?;
     let (scheme, port) = (if engine == Engine::Mysql { "mysql" } else { "postgresql" }, engine.port());
+    let server_url = format!("{scheme}://{ACCOUNT}:{password}@{name}:{port}");
     let settings = [
-        ("DATABASE_URL", format!("{scheme}://{ACCOUNT}:{password}@{name}:{port}/{ACCOUNT}")),
+        ("DATABASE_URL", format!("{server_url}/{ACCOUNT}")),
         ("DB_HOST", name.to_string()),
         ("DB_PORT", port.to_string()),
         ("DB_NAME", ACCOUNT.to_owned()),
@@ -127,6 +133,50 @@ pub fn add_guessed_database(draft: &mut Draft, facts: &Facts, files: Option<&Fil
     draft.main.start_after(&name, &facts.name);
     draft
         .explain("database", format!("{name} ({scheme}), because {reason}; only the application may connect, with DATABASE_URL"));
+    add_extra_databases(draft, facts, &name, &server_url);
+    Ok(())
+}
+
+/// Adds a word to a JSON list that lacks it.
+fn include(list: Option<&mut Value>, word: &str) {
+    if let Some(list) = list.and_then(Value::as_array_mut).filter(|list| list.iter().all(|known| known != word)) {
+        list.push(word.into());
+    }
+}
+
+/// Adds the databases of `--extra-database` to an instance. They share its user, and each gets a variable as Rails names it.
+fn add_extra_databases(draft: &mut Draft, facts: &Facts, instance: &Name, server_url: &str) {
+    for extra in BTreeSet::from_iter(&facts.choices.extra_databases) {
+        for db in draft.all_mut(Kind::Db) {
+            include(db.spec.get_mut("databases"), extra);
+            include(db.spec.pointer_mut(&format!("/users/{ACCOUNT}/databases")), extra);
+        }
+        let variable = format!("{}_DATABASE_URL", extra.to_uppercase());
+        draft.explain("database", format!("also {extra} in {instance}, with {variable}"));
+        draft.main.container().env.insert(variable, format!("{server_url}/{extra}"));
+    }
+}
+
+/// Gives the application's PostgreSQL instances the extensions of `--extension`, and refuses the flags that have no database to
+/// apply to. An instance keeps the extensions that it has.
+pub fn add_extensions(draft: &mut Draft, facts: &Facts) -> Result<()> {
+    if !facts.choices.extra_databases.is_empty() && (draft.processes.is_none() || draft.all(Kind::Db).next().is_none()) {
+        return Err(Error::usage("--extra-database needs a folder or an image with a managed database")
+            .hint("add --database postgresql or mysql, or --extra-database none"));
+    }
+    let mut lines = Vec::new();
+    for db in draft.all_mut(Kind::Db).filter(|db| db.spec["engine"] == Engine::Postgresql.as_str()) {
+        let mut all = Extensions::deserialize(&db.spec["extensions"]).unwrap_or_default();
+        all.extend(facts.choices.extensions.iter().copied());
+        if !all.is_empty() {
+            lines.push(format!("{} has {}", db.name, Vec::from_iter(all.iter().map(|one| one.as_str())).join(" and ")));
+            db.spec["extensions"] = json!(all);
+        }
+    }
+    if lines.is_empty() && !facts.choices.extensions.is_empty() {
+        return Err(Error::usage("--extension needs a managed PostgreSQL database").hint("add --database postgresql"));
+    }
+    draft.reasons.extend(lines.into_iter().map(|line| ("database", line)));
     Ok(())
 }
 

@@ -102,6 +102,12 @@ impl Draft {
         self.objects.iter().filter(move |object| object.kind == kind)
     }
 
+    /// Returns the objects of one kind for editing. It skips a spec that is not a JSON object, which the manager refuses.
+    pub fn all_mut(&mut self, kind: impl Into<ObjectKind>) -> impl Iterator<Item = &mut StackObject> {
+        let kind = kind.into();
+        self.objects.iter_mut().filter(move |object| object.kind == kind && object.spec.is_object())
+    }
+
     /// Adds an object, in place of one with the same kind and name.
     pub fn put(&mut self, object: StackObject) {
         self.objects.retain(|other| other.reference() != object.reference());

@@ -9,15 +9,19 @@ mod processes;
 mod project;
 mod rollout;
 mod scaling;
+#[cfg(test)]
+mod service_tests;
 mod site;
 #[cfg(test)]
 mod tests;
+mod valkey;
 mod variables;
 mod volumes;
 
 pub use app::{managed_engine, parts};
 pub use backup::repository;
 pub use project::main_service;
+pub use valkey::valkey_app;
 pub(crate) use variables::stored_secret;
 
 use crate::{
@@ -40,7 +44,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 /// The subjects of the reasons, in the order in which they are shown.
-const SUBJECTS: &str = "source job release worker schedule variables port health limits network database data volume site \
+const SUBJECTS: &str = "source job release worker schedule variables port health limits network database valkey data volume site \
     certificate scaling upgrade backup";
 
 /// The stack that Autopilot has worked out for an application. Applying its objects with its origin deploys the application.
@@ -76,6 +80,8 @@ pub fn design(facts: &Facts) -> Result<Design> {
         Input::App { parts, images } => app::draft(facts, parts, images)?,
         Input::Compose { project, image } => project::draft(facts, project, image)?,
     };
+    data::add_extensions(&mut draft, facts)?;
+    valkey::connect(&mut draft, facts)?;
     variables::add_given(&mut draft, facts)?;
     processes::choose_main(&mut draft, facts)?;
     let port = port::choose(&mut draft, facts, !addresses.is_empty())?;
@@ -85,6 +91,7 @@ pub fn design(facts: &Facts) -> Result<Design> {
     scaling::add(&mut draft, facts, !addresses.is_empty()).map_err(|error| volumes::with_findings(&draft, error))?;
     rollout::configure(&mut draft, facts, !addresses.is_empty()).map_err(|error| volumes::with_findings(&draft, error))?;
     processes::add_others(&mut draft, facts)?;
+    valkey::add(&mut draft, facts)?;
     let new_backups = backup::add(&mut draft, facts)?;
     variables::move_secrets(&mut draft, facts)?;
     explain_network(&mut draft);

@@ -21,16 +21,16 @@ fn image(config: Value) -> Image {
     Image { name: "shop:1".to_owned(), config: Some(api::json::from_value::<ImageConfig>(config).unwrap()) }
 }
 
-fn exposing(ports: &[&str]) -> Input {
+pub(super) fn exposing(ports: &[&str]) -> Input {
     Input::Image { image: image(json!({"exposed": ports})), files: None }
 }
 
-fn folder(name: &str, text: &str) -> Input {
+pub(super) fn folder(name: &str, text: &str) -> Input {
     Input::Image { image: image(json!({"exposed": ["3000/tcp"]})), files: Some([(name.to_owned(), text.to_owned())].into()) }
 }
 
 /// Returns the facts of a run with these flags, after runs that have left the objects `before`.
-fn facts_after(before: &[StackObject], input: Input, flags: &str) -> Facts {
+pub(super) fn facts_after(before: &[StackObject], input: Input, flags: &str) -> Facts {
     let mut choices = Line::parse_from(["autopilot"].into_iter().chain(flags.split_whitespace())).choices;
     let secrets = before.iter().filter_map(|one| Some((one.name.clone(), one.spec["value"].as_str()?.to_owned()))).collect();
     let (own, all, data_server) = (Deployed(before.to_vec()), before.to_vec(), "s1".parse().unwrap());
@@ -51,11 +51,11 @@ fn facts_after(before: &[StackObject], input: Input, flags: &str) -> Facts {
     Facts { name, origin, input, choices, certificate: Certificate::default(), keys: Some(BackupKeys::default()), cluster }
 }
 
-fn plan(input: Input, flags: &str) -> Result<Design> {
+pub(super) fn plan(input: Input, flags: &str) -> Result<Design> {
     design(&facts_after(&[], input, flags))
 }
 
-fn spec(design: &Design, kind: impl Into<ObjectKind>, name: &str) -> Value {
+pub(super) fn spec(design: &Design, kind: impl Into<ObjectKind>, name: &str) -> Value {
     let kind = kind.into();
     design
         .objects
@@ -64,7 +64,7 @@ fn spec(design: &Design, kind: impl Into<ObjectKind>, name: &str) -> Value {
         .map_or(Value::Null, |object| object.spec.clone())
 }
 
-fn container(design: &Design, job: &str) -> Value {
+pub(super) fn container(design: &Design, job: &str) -> Value {
     spec(design, ObjectKind::Job, job)["template"]["containers"][0].clone()
 }
 
@@ -217,7 +217,7 @@ fn the_main_service_must_be_clear() {
     );
 }
 
-fn with_procfile(procfile: &str) -> Input {
+pub(super) fn with_procfile(procfile: &str) -> Input {
     let files = [("Procfile", procfile), ("requirements.txt", "psycopg")].map(|(name, text)| (name.to_owned(), text.to_owned()));
     Input::Image { image: image(json!({"user": "app"})), files: Some(files.into()) }
 }

@@ -49,7 +49,7 @@ impl Wanted {
     }
 }
 
-fn volume_name(job: &Name, target: &str) -> String {
+pub fn volume_name(job: &Name, target: &str) -> String {
     let path = linked_file(target).map_or_else(|| target.to_owned(), |file| file.replace('.', "--"));
     // Paths such as /a/b and /a-b must not share a volume, so only plain ones are spelt out.
     let is_plain = path.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/_-".contains(&byte));

@@ -24,7 +24,7 @@ const EXTENSION_PACKAGES: [(&str, Extension, &str); 3] = [
     ("trixie", Extension::Postgis, "postgresql-17-postgis-3"),
 ];
 
-/// Each of [`APPS`] for each Debian release, and then PostgreSQL with each set of extensions, with the name of its image.
+/// Each of [`APPS`] for each Debian release, PostgreSQL with each set of extensions, and Valkey, with the name of its image.
 static IMAGES: LazyLock<Vec<(String, App)>> = LazyLock::new(|| {
     let for_release = |id: &str, release| {
         let mut app = Catalogue::builtin_app(id)?;
@@ -41,6 +41,7 @@ static IMAGES: LazyLock<Vec<(String, App)>> = LazyLock::new(|| {
             .for_each(|packages| packages.install.push(package.to_owned()));
         apps.extend(extended);
     }
+    apps.extend(autopilot::valkey_app().ok());
     apps.into_iter().filter_map(|app| Some((app.packages.as_ref()?.image(&app.id), app))).collect()
 });
 
@@ -146,6 +147,7 @@ mod tests {
     #[test]
     fn an_export_leaves_out_only_the_default_image() {
         assert!(APPS.iter().all(|id| app_of(&of_app(id).unwrap().name).unwrap().id == *id));
+        assert!(of_app("valkey").unwrap().name.ends_with("-trixie"));
         let [new, old] = [None, Some("15")].map(|version| of_engine(Engine::Postgresql, version).unwrap().name);
         let images = [old.as_str(), new.as_str(), "postgres:17"];
         let mut objects = images.map(|name| StackObject::new(Kind::Db, "db", json!({"image": {"name": name}})));

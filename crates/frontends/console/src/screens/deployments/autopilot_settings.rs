@@ -28,6 +28,8 @@ enum Form {
     /// One of these words.
     Choice(&'static [&'static str]),
     YesOrNo,
+    /// Like `YesOrNo`, for a flag whose value follows `=`.
+    Switch,
     /// Words that are separated by spaces or commas.
     Words,
     /// One entry in each line.
@@ -72,6 +74,9 @@ const SETTINGS: &[Setting] = settings! {
     "ephemeral" "ephemeral" Form::Lines, "Add paths without a volume", "One in each line. Data at or below it is not kept.";
     "database" "database" Form::Choice(&["postgresql", "mysql", "none"]), "Database", "";
     "database-image" "database_image" Form::Word, "Image of the database", "By default Roost builds one.";
+    "extension" "extensions" Form::Words, "Add extensions of PostgreSQL", "pgvector, postgis or both.";
+    "extra-database" "extra_databases" Form::Words, "Add databases", "Such as cache, for CACHE_DATABASE_URL. none removes these variables.";
+    "valkey" "valkey" Form::Switch, "Valkey", "With a password and a volume. The application finds it in REDIS_URL.";
     "backup-to" "backup_to" Form::Word, "Repository of the backups", "A directory, sftp:USER@HOST:/PATH, s3:URL, or none.";
 };
 
@@ -87,7 +92,7 @@ impl Setting {
             Form::Time => text.parse::<Span>().ok()?.to_string(),
             Form::Size => text.parse::<Bytes>().ok()?.to_string(),
             Form::Percent => format!("{text}%"),
-            Form::YesOrNo => (if text.parse::<bool>().ok()? { "yes" } else { "no" }).to_owned(),
+            Form::YesOrNo | Form::Switch => (if text.parse::<bool>().ok()? { "yes" } else { "no" }).to_owned(),
             _ => text.clone(),
         })
     }
@@ -100,7 +105,7 @@ impl Setting {
         let input = match self.form {
             Form::Count | Form::Port => Input::Number,
             Form::Choice(words) => choice(words),
-            Form::YesOrNo => choice(&["yes", "no"]),
+            Form::YesOrNo | Form::Switch => choice(&["yes", "no"]),
             Form::Lines => Input::Lines,
             _ => Input::Line,
         };
@@ -136,8 +141,8 @@ impl Setting {
             Form::Cores => json!(optional::<Cpu>(cx, flag, "0.5")?),
             Form::Choice(words) if !words.contains(&text) => return Err(wrong(&words.join(", "))),
             Form::Word | Form::Choice(_) => json!(text),
-            Form::YesOrNo if matches!(text, "yes" | "no") => json!(text == "yes"),
-            Form::YesOrNo => return Err(wrong("yes")),
+            Form::YesOrNo | Form::Switch if matches!(text, "yes" | "no") => json!(text == "yes"),
+            Form::YesOrNo | Form::Switch => return Err(wrong("yes")),
             Form::Words | Form::Lines => json!(self.entries(text)),
         })
     }
@@ -165,7 +170,10 @@ pub fn choices(cx: &Context, change: &mut Change) -> Result<Value> {
                 Some((name, value)) if setting.flag == "build-arg" => format!("{name}={}", masked(name, value)),
                 _ => entry.to_owned(),
             };
-            change.command.extend([format!("--{}", setting.flag), shown]);
+            match setting.form {
+                Form::Switch => change.command.push(format!("--{}={shown}", setting.flag)),
+                _ => change.command.extend([format!("--{}", setting.flag), shown]),
+            }
         }
     }
     Ok(Value::Object(choices))
@@ -219,6 +227,13 @@ mod tests {
         assert_eq!(choices(&cx, &mut change).unwrap(), expected);
         assert_eq!(change.command.join(" "), "--cpu 50% --cpus 0 --guard 1s --overlap no --volume /a --volume /b");
         assert_eq!(backup_keys(&cx, &mut change).unwrap(), Value::Null);
+    }
+
+    #[test]
+    fn a_switch_is_one_word_of_the_command() {
+        let mut change = Change::default();
+        assert_eq!(choices(&posted("valkey=no"), &mut change).unwrap(), json!({"valkey": false}));
+        assert_eq!(change.command, ["--valkey=no"]);
     }
 
     #[test]

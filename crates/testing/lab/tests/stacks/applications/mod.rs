@@ -5,6 +5,7 @@ mod health;
 mod load;
 mod previews;
 mod pushes;
+mod valkey;
 mod versions;
 
 use lab::{

@@ -1,0 +1,23 @@
+//! Tests an application's Valkey, which is built from Debian's package.
+
+use super::{Source, TIMEOUT, change, cluster};
+use lab::{command_line::ok, eventually};
+
+#[test]
+#[ignore = "long: builds Valkey from packages"]
+fn valkey_needs_its_password_and_keeps_its_data() {
+    let lab = &cluster(1, &[]);
+    let source = Source::new(lab, "shop");
+    source.commit("hello");
+    source.push_to("s1", "shop", "main -o valkey -o backup-to=none").timeout(TIMEOUT * 5).run().assert_code(0);
+    let url = lab.ok(&["exec", "shop/1", "--", "sh", "-c", "echo $REDIS_URL"]).text().to_owned();
+    let client = |line: &str| {
+        let script = format!("unset REDISCLI_AUTH; valkey-cli {line}");
+        lab.roost(&["exec", "shop-valkey/1", "--", "sh", "-c", &script]).stdout
+    };
+    assert!(client("-h shop-valkey ping").contains("NOAUTH"));
+    assert_eq!(client(&format!("-u {url} set cart 7")).trim(), "OK");
+    change(lab, "autopilot --name shop --redeploy -y");
+    eventually(TIMEOUT, "the new instance has the data", || client(&format!("-u {url} get cart")).trim() == "7");
+    assert_eq!(ok(lab, "exec shop-valkey/1 -- valkey-cli get cart").text(), "7");
+}
