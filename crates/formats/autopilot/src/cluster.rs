@@ -71,6 +71,8 @@ pub struct ClusterFacts {
     pub data_server: Name,
     /// Whether the caller may create backups.
     pub may_back_up: bool,
+    /// The passphrase for backups whose client can keep none: the one in the application's secret, or else a random one.
+    pub kept_passphrase: String,
     /// The application's instances, ordered by job and slot.
     pub instances: Vec<Instance>,
     /// The Debian release that the data or the image of each of the application's workloads has, by name.

@@ -25,7 +25,7 @@ pub struct Facts {
     pub input: Input,
     pub choices: Choices,
     pub certificate: Certificate,
-    /// The keys of the backups. A push has none and adds no backup, because git cannot save a passphrase for the user.
+    /// The keys of the backups. A push has none, so its new backups get a passphrase that the cluster keeps.
     pub keys: Option<BackupKeys>,
     pub cluster: ClusterFacts,
 }

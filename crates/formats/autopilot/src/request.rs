@@ -28,7 +28,8 @@ pub struct DesignRequest {
     pub reset: bool,
     /// The certificate of the application's sites.
     pub certificate: Certificate,
-    /// The keys of the backups. If this is absent, the existing backups stay and none is added.
+    /// The keys of the backups. If this is absent, the existing backups stay, and new ones go to a directory on the servers
+    /// with a passphrase that the cluster keeps.
     pub keys: Option<BackupKeys>,
     /// Leaves out the default images of managed services, as an export does.
     pub omit_defaults: bool,
@@ -46,6 +47,9 @@ pub struct FirstDeployment {
     pub port: Option<NonZeroU16>,
     /// The environment variables. Those that look like credentials are stored as secrets.
     pub variables: BTreeMap<String, String>,
+    /// Further settings, written as the options of a `git push`, such as `valkey` or `extension=pgvector`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub options: Vec<String>,
 }
 
 impl FirstDeployment {
@@ -54,13 +58,17 @@ impl FirstDeployment {
     pub fn or(self, mut earlier: Self) -> Self {
         earlier.variables.extend(self.variables);
         let acme = self.acme.or(earlier.acme.filter(|_| self.url.is_none()));
-        Self { url: self.url.or(earlier.url), acme, port: self.port.or(earlier.port), variables: earlier.variables }
+        let options = if self.options.is_empty() { earlier.options } else { self.options };
+        Self { url: self.url.or(earlier.url), acme, port: self.port.or(earlier.port), variables: earlier.variables, options }
     }
 
     /// Checks the settings, and returns the request for the first design.
     pub fn to_request(&self) -> Result<DesignRequest> {
-        let Self { url, acme, port, variables } = self.clone();
-        let choices = Choices { url: Vec::from_iter(url), port: port.map(NonZeroU16::get), variables, ..Choices::default() };
+        let Self { url, acme, port, variables, options } = self.clone();
+        let mut choices = DesignRequest::from_push_options(&options)?.choices;
+        choices.url = url.into_iter().chain(std::mem::take(&mut choices.url)).collect();
+        choices.port = port.map(NonZeroU16::get).or(choices.port);
+        choices.variables.extend(variables);
         if choices.addresses()?.iter().all(|address| !address.is_secure) && acme.is_some() {
             return Err(Error::usage("a certificate needs a host name, without http://"));
         }
@@ -150,8 +158,8 @@ impl DesignRequest {
             Error::usage(format!("a push option is not valid: {cause}")).hint("write it as in: -o url=shop.example.org")
         })?;
         let PushOptions { mut choices, env, env_rm } = parsed;
-        if choices.backup_to.is_some() {
-            return Err(Error::usage("a push cannot set backup-to, because it has nowhere to save a passphrase"));
+        if choices.backup_to.as_deref().is_some_and(|to| to != crate::choices::NONE) {
+            return Err(Error::usage("a push can set backup-to only to none, because it has nowhere to save a passphrase"));
         }
         for entry in env {
             let (name, value) = entry.split_once('=').ok_or_else(|| Error::usage("the push option env needs KEY=VALUE"))?;
@@ -224,6 +232,13 @@ mod tests {
     fn an_app_on_the_oldest_release_has_only_the_released_fields() {
         let app = Source::App { id: "redis".to_owned(), files: BTreeMap::new(), packaged: BTreeSet::new(), any_release: false };
         assert_eq!(api::json::to_value(&app).unwrap(), serde_json::json!({"app": {"id": "redis", "files": {}, "packaged": []}}));
+    }
+
+    #[test]
+    fn a_first_deployment_takes_the_options_of_a_push() {
+        let with = |option: &str| FirstDeployment { options: vec![option.to_owned()], ..FirstDeployment::default() };
+        assert_eq!(FirstDeployment::default().or(with("valkey")).to_request().ok().unwrap().choices.valkey, Some(true));
+        assert!(with("backup-to=none").to_request().is_ok() && with("backup-to=/tmp").to_request().is_err());
     }
 
     #[test]

@@ -1,27 +1,68 @@
 //! The application's backups: one for the main job with its volumes, and one for each database and each other volume.
+//!
+//! A passphrase belongs outside the cluster, where git and the console cannot save one. Their backups get a passphrase that the
+//! cluster keeps in a secret. It opens only a directory on the servers, which would be lost with the cluster anyway.
 
 use super::{
     draft::{Draft, label},
-    volumes,
+    variables, volumes,
 };
 use crate::{
     choices::{Choices, NONE},
     cluster::Deployed,
-    facts::Facts,
+    facts::{Facts, secret},
 };
 use api::{
-    Name, Result,
+    Error, Name, Result,
     backup::{Location, Subject},
     object::ObjectKind,
     resource::{Backup, Kind, Secret},
-    stack::{StackObject, generated::GENERATE},
+    stack::{
+        StackObject,
+        generated::{GENERATE, Generator},
+    },
 };
 use serde::Deserialize as _;
 use serde_json::json;
+use sha2::{Digest as _, Sha256};
 use std::collections::BTreeSet;
 
 /// The annotation that tells Autopilot's backups from those that a Compose file declares.
 const MARK: &str = "autopilot/backup";
+/// The form of the passphrase that the cluster keeps.
+const PASSPHRASE: Generator = Generator::Hex(20);
+
+/// Returns the name of the secret with the passphrase that the cluster keeps for an application, and the form of its value.
+pub fn passphrase_secret(application: &str) -> (String, Generator) {
+    (format!("{application}-backup-passphrase"), PASSPHRASE)
+}
+
+/// Returns the repository that the kept passphrase opens. A repository outlives its application and that secret, so each
+/// passphrase has its own.
+fn kept_repository(facts: &Facts) -> String {
+    let digest = Sha256::digest(&facts.cluster.kept_passphrase);
+    format!("{}{}.{}", Backup::LOCAL_PREFIX, facts.name, hex::encode(&digest[..4]))
+}
+
+/// Lists the secret with the kept passphrase if a backup uses it. It has a value only if a new backup has that value too.
+fn list_kept_passphrase(draft: &mut Draft, facts: &Facts) -> Result<()> {
+    let (name, to) = (label(&passphrase_secret(facts.name.as_str()).0)?, kept_repository(facts));
+    let users: Vec<bool> = draft
+        .all(Kind::Backup)
+        .filter(|one| one.spec["to"] == to)
+        .map(|one| one.spec["passphrase"]["value"].is_string())
+        .collect();
+    if users.is_empty() {
+        return Ok(());
+    }
+    variables::generated(draft, &name, PASSPHRASE);
+    if users.contains(&true) {
+        let listed = draft.all_mut(Kind::Secret).filter(|one| one.name == name.as_str());
+        listed.for_each(|one| one.spec = json!(secret(&facts.cluster.kept_passphrase)));
+        draft.explain("backup", format!("the cluster keeps the passphrase, in secret {name}"));
+    }
+    Ok(())
+}
 
 fn earlier(deployed: &Deployed) -> impl Iterator<Item = (&StackObject, Backup)> {
     let own = deployed.of_kind(Kind::Backup).filter(|object| object.annotations.contains_key(MARK));
@@ -54,7 +95,10 @@ fn keep_earlier(draft: &mut Draft, facts: &Facts) -> Result<()> {
         match earlier(&facts.cluster.own).find(|(_, spec)| spec.subject == subject) {
             Some((object, _)) => draft.put(object.clone()),
             None if matches!(subject, Subject::Job(_)) && !has_volumes => {}
-            None => draft.explain("backup", format!("none of {subject}; to add it: roost autopilot --name {}", facts.name)),
+            None => draft.explain(
+                "backup",
+                format!("none of {subject}; an administrator adds it with: roost autopilot --name {}", facts.name),
+            ),
         }
     }
     Ok(())
@@ -81,55 +125,82 @@ fn name_for(subject: &Subject, draft: &Draft, facts: &Facts) -> Result<Name> {
     Ok(name)
 }
 
+/// Returns the backup of a subject with this name, and whether it has yet to run. `to` is the repository of a new one.
+fn backup_of(facts: &Facts, subject: &Subject, name: &Name, to: &str) -> Result<(StackObject, bool)> {
+    let before = earlier(&facts.cluster.own).find(|(object, _)| object.name == name.as_str());
+    let (mut annotations, mut spec) = match before {
+        Some((object, spec)) => (object.annotations.clone(), spec),
+        None => ([(MARK.to_owned(), "yes".to_owned())].into(), Backup::new(subject.clone(), String::new())),
+    };
+    let (is_new, kept) = (spec.to.is_empty(), kept_repository(facts));
+    // Each backup keeps its own repository, which `backup set` may have changed, unless a flag names one.
+    let to = if is_new || facts.keys.is_some() && facts.choices.backup_to.is_some() { to.to_owned() } else { spec.to.clone() };
+    if spec.to == kept && to != kept && facts.keys.as_ref().is_none_or(|keys| keys.passphrase.is_none()) {
+        return Err(Error::usage(format!(
+            "only the cluster has the passphrase of backup {name}, so another repository needs a new one"
+        ))
+        .hint("add --passphrase-file, and keep that file outside the cluster"));
+    }
+    let is_changed = spec.to != to || spec.subject != *subject;
+    if is_changed {
+        (spec.subject, spec.to, spec.credentials, spec.known_hosts) = (subject.clone(), to, None, None);
+        (spec.s3_region, spec.s3_lookup) = (None, None);
+    }
+    match &facts.keys {
+        Some(keys) if spec.to != kept => keys.apply(&mut spec),
+        _ if is_new => spec.passphrase = secret(&facts.cluster.kept_passphrase),
+        _ => {}
+    }
+    if is_new && spec.passphrase == Secret::default() {
+        annotations.insert(GENERATE.to_owned(), "passphrase".to_owned());
+    }
+    Ok((StackObject { annotations, ..StackObject::new(Kind::Backup, name.as_str(), json!(spec)) }, is_changed && !spec.paused))
+}
+
+/// Gives every subject a backup, and returns the names of those that have not run yet.
+fn add_all(draft: &mut Draft, facts: &Facts) -> Result<Vec<Name>> {
+    let to =
+        if facts.keys.is_some() { repository(&facts.name, &facts.choices, &facts.cluster.own) } else { kept_repository(facts) };
+    volumes::place(draft, facts, &Location::parse(&to)?);
+    // A proof starts its copy without a network, where a program that needs another part cannot become healthy.
+    let has_database = draft.all(Kind::Db).next().is_some() || facts.choices.valkey == Some(true);
+    let is_alone = (draft.others.is_empty() || draft.processes.is_some()) && !has_database;
+    let (mut saved, mut fresh) = (Vec::new(), Vec::new());
+    for subject in &subjects(draft)? {
+        let name = name_for(subject, draft, facts)?;
+        let (mut object, is_fresh) = backup_of(facts, subject, &name, &to)?;
+        if !is_alone && !matches!(subject, Subject::Db(_)) && object.spec["hooks"]["check"].is_null() {
+            object.spec["hooks"]["check"] = NONE.into();
+        }
+        // Without keys, only the new backups are known to use this repository.
+        saved.extend((is_fresh || facts.keys.is_some()).then(|| subject.to_string()));
+        fresh.extend(is_fresh.then_some(name));
+        draft.put(object);
+    }
+    if !saved.is_empty() {
+        draft.explain("backup", format!("{} to {to}, with a test restore after each run", saved.join(", ")));
+        if to.starts_with(Backup::LOCAL_PREFIX) {
+            draft.explain("backup", "that directory is lost with its server; --backup-to names a safer place");
+        }
+    } else if facts.keys.is_some() {
+        draft.explain("backup", "those of the Compose file");
+    }
+    Ok(fresh)
+}
+
 /// Adds the backups, and returns the names of those that have not run yet.
 pub fn add(draft: &mut Draft, facts: &Facts) -> Result<Vec<Name>> {
     if facts.choices.backup_to.as_deref() == Some(NONE) {
         draft.explain("backup", "none, because --backup-to says so");
         return Ok(Vec::new());
     }
-    let Some(keys) = &facts.keys else { return keep_earlier(draft, facts).map(|()| Vec::new()) };
-    if !facts.cluster.may_back_up && facts.choices.backup_to.is_none() && earlier(&facts.cluster.own).next().is_none() {
-        draft.explain("backup", "none, because only administrators create backups");
-        return Ok(Vec::new());
-    }
-    let to = repository(&facts.name, &facts.choices, &facts.cluster.own);
-    volumes::place(draft, facts, &Location::parse(&to)?);
-    // A proof starts its copy without a network, where a program that needs another part cannot become healthy.
-    let has_database = draft.all(Kind::Db).next().is_some() || facts.choices.valkey == Some(true);
-    let is_alone = (draft.others.is_empty() || draft.processes.is_some()) && !has_database;
-    let (all, mut fresh) = (subjects(draft)?, Vec::new());
-    for subject in &all {
-        let name = name_for(subject, draft, facts)?;
-        let before = earlier(&facts.cluster.own).find(|(object, _)| object.name == name.as_str());
-        let (mut annotations, mut spec) = match before {
-            Some((object, spec)) => (object.annotations.clone(), spec),
-            None => ([(MARK.to_owned(), "yes".to_owned())].into(), Backup::new(subject.clone(), String::new())),
-        };
-        let is_new = spec.to.is_empty();
-        // Each backup keeps its own repository, which `backup set` may have changed, unless a flag names one.
-        let to = if is_new || facts.choices.backup_to.is_some() { to.clone() } else { spec.to.clone() };
-        if spec.to != to || spec.subject != *subject {
-            (spec.subject, spec.to, spec.credentials, spec.known_hosts) = (subject.clone(), to, None, None);
-            (spec.s3_region, spec.s3_lookup) = (None, None);
-            fresh.extend((!spec.paused).then(|| name.clone()));
+    let mut fresh = Vec::new();
+    match (facts.cluster.may_back_up, &facts.keys) {
+        (false, None) => keep_earlier(draft, facts)?,
+        (false, Some(_)) if facts.choices.backup_to.is_none() && earlier(&facts.cluster.own).next().is_none() => {
+            draft.explain("backup", "none, because only administrators create backups");
         }
-        keys.apply(&mut spec);
-        if is_new && spec.passphrase == Secret::default() {
-            annotations.insert(GENERATE.to_owned(), "passphrase".to_owned());
-        }
-        if !is_alone && !matches!(subject, Subject::Db(_)) {
-            spec.hooks.check.get_or_insert_with(|| NONE.to_owned());
-        }
-        draft.put(StackObject { annotations, ..StackObject::new(Kind::Backup, name.as_str(), json!(spec)) });
+        _ => fresh = add_all(draft, facts)?,
     }
-    let saved: Vec<String> = all.iter().map(ToString::to_string).collect();
-    if saved.is_empty() {
-        draft.explain("backup", "those of the Compose file");
-        return Ok(fresh);
-    }
-    draft.explain("backup", format!("{} to {to}, with a test restore after each run", saved.join(", ")));
-    if to.starts_with(Backup::LOCAL_PREFIX) {
-        draft.explain("backup", "that directory is lost with its server; --backup-to names a safer place");
-    }
-    Ok(fresh)
+    list_kept_passphrase(draft, facts).map(|()| fresh)
 }

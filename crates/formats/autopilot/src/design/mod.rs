@@ -2,6 +2,8 @@
 
 mod app;
 mod backup;
+#[cfg(test)]
+mod backup_tests;
 mod data;
 mod draft;
 mod port;
@@ -19,7 +21,7 @@ mod variables;
 mod volumes;
 
 pub use app::{managed_engine, parts};
-pub use backup::repository;
+pub use backup::{passphrase_secret, repository};
 pub use project::main_service;
 pub use valkey::valkey_app;
 pub(crate) use variables::stored_secret;

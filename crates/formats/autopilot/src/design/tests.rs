@@ -44,6 +44,7 @@ pub(super) fn facts_after(before: &[StackObject], input: Input, flags: &str) -> 
         build: None,
         data_server,
         may_back_up: true,
+        kept_passphrase: "kept".to_owned(),
         instances: Vec::new(),
     };
     choices.recall(&cluster.own, false, &[]).unwrap();

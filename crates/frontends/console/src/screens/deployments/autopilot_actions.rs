@@ -111,6 +111,7 @@ async fn ask_create(cx: &Context) -> Result<Prompt> {
         line("url", "Host name").help(URL_HELP),
         email_field(),
         Field::new("port", "Port", Input::Number).help("Where the application answers HTTP. By default Roost works it out."),
+        line("options", "Further settings").help("Flags of Autopilot without their hyphens, such as: valkey extension=pgvector"),
         variables::paste_field("Variables"),
     ]);
     Ok(form)
@@ -124,8 +125,10 @@ async fn create(cx: &Context) -> Result<Change> {
     // The command line sets up the first deployment in a checkout of the repository.
     let mut change = Change::new("PUT", path, &["autopilot", ".", "--name", name.as_str()]);
     let acme = given(cx, "email").map(|_| acme(cx, &mut change.command)).transpose()?;
-    let first = json!({"url": option(cx, &mut change, "url"), "port": port(cx, "port")?, "acme": acme, "variables": edit.set});
+    let (host, options) = (option(cx, &mut change, "url"), Vec::from_iter(cx.value("options").split_whitespace()));
+    let first = json!({"url": host, "port": port(cx, "port")?, "acme": acme, "variables": edit.set, "options": options});
     option(cx, &mut change, "port");
+    change.command.extend(options.iter().map(|one| format!("--{one}")));
     edit.describe(&mut change);
     change.earlier_command = std::mem::take(&mut change.command);
     add_words(&mut change.command, &["stack", "git", name.as_str(), "--follow", difference::masked("", &url)]);

@@ -5,10 +5,11 @@ use admit::Actor;
 use api::{
     Error, Name, Result,
     image::{ImageProgress, build::BuildRequest},
+    resource::Kind,
     stack::{Action, StackBuild, StackOrigin, StackRequest},
     view::BootstrapRequest,
 };
-use autopilot::{DesignRequest, Image, Source, source::BuildFile};
+use autopilot::{ClusterFacts, DesignRequest, Image, Source, source::BuildFile};
 use base::sync::IgnorePoison as _;
 use std::sync::Mutex;
 use tokio::sync::mpsc;
@@ -55,6 +56,14 @@ pub struct Commit<'a> {
     pub show: Show<'a>,
     /// The server that has data for the application already, although no object says so yet.
     pub data_server: Option<&'a Name>,
+}
+
+/// The stack that a commit is applied to, and the actor of that change.
+#[derive(Clone, Copy)]
+struct Target<'a> {
+    actor: &'a Actor,
+    name: &'a Name,
+    commit: Commit<'a>,
 }
 
 /// Returns the line that shows a build's progress, if the message needs one.
@@ -119,7 +128,25 @@ impl Autopilot {
 
     /// Applies the stack of a commit that has been built, and waits until it serves. `actor` makes the change.
     pub(super) async fn release(&self, actor: &Actor, name: &Name, commit: Commit<'_>, request: DesignRequest) -> Result<()> {
-        let (mut facts, show) = (self.cluster_facts(actor, name, false).await?, commit.show);
+        let target = Target { actor, name, commit };
+        let facts = self.cluster_facts(actor, name, false).await?;
+        let may_back_up = facts.may_back_up;
+        match Box::pin(self.apply_commit(target, request.clone(), facts)).await {
+            // Nobody has asked for these backups, so servers without restic must not keep the application from running.
+            Err(error)
+                if may_back_up && error.part.as_ref().and_then(|part| part.kind.as_deref()) == Some(Kind::Backup.as_str()) =>
+            {
+                (commit.show)(&format!("warning: no backup is added: {}", error.message));
+                let facts = ClusterFacts { may_back_up: false, ..self.cluster_facts(actor, name, false).await? };
+                Box::pin(self.apply_commit(target, request, facts)).await
+            }
+            outcome => outcome,
+        }
+    }
+
+    async fn apply_commit(&self, target: Target<'_>, request: DesignRequest, mut facts: ClusterFacts) -> Result<()> {
+        let Target { actor, name, commit } = target;
+        let show = commit.show;
         facts.data_server = commit.data_server.cloned().unwrap_or(facts.data_server);
         let (revision, is_first) =
             (self.cluster.cached().stacks.get(name).map_or(0, |stack| stack.revision), facts.own.origin().is_none());

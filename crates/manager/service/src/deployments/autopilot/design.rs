@@ -56,6 +56,8 @@ impl Autopilot {
         let own = if stack.is_some() { self.stacks.current_objects(name).await? } else { Vec::new() };
         let live = state.servers.values().filter(|server| state.liveness(&server.name) == Liveness::Alive);
         let backups = state.records.in_scope(Kind::Backup, api::project::ProjectScope::One(name.project()));
+        let (secret, form) = autopilot::passphrase_secret(name.local());
+        let kept_passphrase = self.secret_text(name, &secret).unwrap_or_else(|_| crate::state::records::defaults::generate(form));
         Ok(ClusterFacts {
             own: Deployed(local(own)),
             all: local(self.stacks.data_objects(name.project())?),
@@ -65,6 +67,7 @@ impl Autopilot {
             build: self.current_build(name),
             data_server: autopilot::data_server(live.map(AsRef::as_ref))?,
             may_back_up: actor.is_admin(),
+            kept_passphrase,
             instances: Vec::new(),
             releases: crate::images::existing_data::releases(&state, name),
         })

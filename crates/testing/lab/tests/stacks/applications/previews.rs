@@ -28,7 +28,12 @@ fn a_branch_gets_a_copy_of_the_data_and_no_secret_and_goes_with_the_branch() {
     source.push("shop", "main -o url=http://shop.test -o env=PAY_KEY=live -o env=MAP_KEY=shared");
     change(lab, "job run shop -- /bin/busybox nc shop-db 5432 -e /bin/busybox true");
     query(lab, "shop", "create table orders as select 7 as id");
-    change(lab, "autopilot --name shop -y");
+    // The push has added the backups, whose first runs may have come before the table.
+    let is_proven = |backup: &api::backup::BackupView| backup.status.proven.is_some();
+    eventually(TIMEOUT, "both backups are proven", || {
+        lab.get::<Vec<api::backup::BackupView>>(&words("backup list")).into_iter().filter(is_proven).count() == 2
+    });
+    change(lab, "backup run shop-db");
     ok(lab, "stack git shop --previews http://preview.test --preview-data backup --preview-env MAP_KEY");
 
     source.token = ok(lab, "token create --stack shop").text().to_owned();
