@@ -4,6 +4,7 @@
 //! modules say what the difference means for each object.
 
 mod data;
+mod databases;
 mod effect;
 mod instances;
 mod rehearsal;

@@ -39,6 +39,8 @@ pub(super) struct Rehearsal<'a> {
     pub blocked: BTreeMap<InstanceId, (LossCause, String)>,
     /// The outcome for each replicated volume of the server that something mounts.
     pub failovers: BTreeMap<String, Result<Candidate>>,
+    /// The new server of each database whose replica takes over.
+    pub promoted: BTreeMap<Name, Name>,
     /// The digests of the images that no other live server has.
     pub only_images: BTreeSet<&'a str>,
     now: Timestamp,
@@ -56,11 +58,22 @@ impl<'a> Rehearsal<'a> {
             after.registered = registered.collect();
         }
         let only_images = only_images(before, server);
-        let mut rehearsal =
-            Self { before, after, server, blocked: BTreeMap::new(), failovers: BTreeMap::new(), only_images, now };
+        let mut rehearsal = Self {
+            before,
+            after,
+            server,
+            blocked: BTreeMap::new(),
+            failovers: BTreeMap::new(),
+            promoted: BTreeMap::new(),
+            only_images,
+            now,
+        };
         if rehearsal.loses_manager() {
             rehearsal.expire_leases();
         } else {
+            // The promoted primary must be newer than the placement of the lost one, even if that was made just now.
+            rehearsal.now = now.after(api::Span::millis(1));
+            rehearsal.promoted = super::databases::promote(&mut rehearsal.after, server, rehearsal.now).into_iter().collect();
             rehearsal.settle();
             rehearsal.fail_over(failover);
         }

@@ -1,6 +1,6 @@
 //! The effects of a server's loss on databases, load balancers, web servers, floating IPs and discovery endpoints.
 
-use super::{effect::Effect, rehearsal::Rehearsal};
+use super::{databases::without_replica, effect::Effect, rehearsal::Rehearsal};
 use crate::resource::proxy::backends::Resolver;
 use api::{
     ClusterState, Name,
@@ -50,7 +50,17 @@ fn database(rehearsal: &Rehearsal<'_>, name: &Name, db: &Db) -> Option<Effect> {
         return Some(effect.fix("run three managers, or keep the replica on another server than the manager's"));
     }
     if db.server != *server {
-        return (db.replica.as_ref() == Some(server)).then(|| Effect::degraded(kind, name, "it loses its replica"));
+        if db.replica.as_ref() != Some(server) {
+            return None;
+        }
+        if db.failover.is_automatic() && rehearsal.loses_manager() {
+            let effect = Effect::outage(kind, name, "its primary stops, because it reaches neither a manager nor its replica");
+            return Some(effect.fix("run three managers"));
+        }
+        return Some(without_replica(&rehearsal.after, name, db, &db.server));
+    }
+    if let Some(successor) = rehearsal.promoted.get(name) {
+        return Some(without_replica(&rehearsal.after, name, db, successor));
     }
     let state = &rehearsal.after;
     let is_replica = |owner: Owner<'_>| owner.name().as_str() == format!("{name}-replica");

@@ -139,6 +139,26 @@ fn a_database_takes_its_clients_and_their_balancer_with_it() {
 }
 
 #[test]
+fn an_automatic_fail_over_keeps_a_database_and_its_clients_in_service() {
+    let with_replica = |replica: &str, failover: &str| {
+        let mut world = cluster("job web 2 on=s1,s3");
+        let mut db =
+            json!({"engine": "postgresql", "server": "s2", "image": {"name": "pg"}, "replication": {}, "clients": ["web"]});
+        (db["replica"], db["failover"]) = (json!(replica), json!(failover));
+        put(&mut world, "db", "db", db).unwrap();
+        world
+    };
+    let report = drill(&with_replica("s3", "auto"), "s2");
+    assert_effect(&report, "db db", "degraded: its replica on s3 takes over");
+    assert!(report.lost.is_empty() && report.effects.iter().all(|effect| !effect.outage), "{report:#?}");
+    assert_effect(&drill(&with_replica("s1", "auto"), "s1"), "db db", "outage: its primary stops");
+
+    let strict = &mut with_replica("s1", "strict");
+    assert_effect(&drill(strict, "s2"), "db db", "degraded: its replica on s1 takes over, and writes wait");
+    assert_effect(&drill(strict.run("lose s3\nsettle"), "s2"), "db db", "outage: its replica on s1 takes over, and its strict");
+}
+
+#[test]
 fn a_floating_ip_and_a_second_server_keep_a_frontend_in_service() {
     let world = &mut cluster("");
     let vip = json!({"servers": ["s2", "s3"], "address": "192.168.1.200", "password": {}, "image": {"name": "keepalived"}});
