@@ -32,7 +32,12 @@ pub struct Choices {
     /// Host name of the application's site; can be repeated. http://HOST serves it without a certificate, and none removes it
     #[arg(short, long, value_name = "HOST")]
     pub url: Vec<String>,
-    /// The fewest instances (default: 1)
+    /// Survive the loss of a server: spread the instances, the database, the volumes and the web server over servers
+    #[arg(long, value_name = "yes|no", value_parser = BoolishValueParser::new(), hide_possible_values = true)]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "yes")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ha: Option<bool>,
+    /// The fewest instances (default: 1, or 2 with --ha)
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
     pub min: Option<u32>,
     /// The most instances (default: 10, or 1 with a volume)
@@ -200,6 +205,7 @@ impl Choices {
         if self.url.is_empty() {
             self.url = urls.iter().flat_map(|text| text.split(' ')).map(str::to_owned).collect();
         }
+        notes.exchange("ha", &mut self.ha);
         notes.exchange("min", &mut self.min);
         notes.exchange("max", &mut self.max);
         notes.exchange("cpu", &mut self.cpu);

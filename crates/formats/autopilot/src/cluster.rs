@@ -69,6 +69,7 @@ pub struct ClusterFacts {
     pub build: Option<StackBuild>,
     /// The server for new data.
     pub data_server: Name,
+    pub redundancy: Redundancy,
     /// Whether the caller may create backups.
     pub may_back_up: bool,
     /// The passphrase for backups whose client can keep none: the one in the application's secret, or else a random one.
@@ -77,6 +78,19 @@ pub struct ClusterFacts {
     pub instances: Vec<Instance>,
     /// The Debian release that the data or the image of each of the application's workloads has, by name.
     pub releases: BTreeMap<String, &'static str>,
+}
+
+/// What the cluster offers to an application that has to survive the loss of a server.
+#[derive(Default)]
+pub struct Redundancy {
+    /// The live servers that take new work, oldest first.
+    pub servers: Vec<Name>,
+    /// Whether a manager can lead after the loss of any one server.
+    pub has_spare_manager: bool,
+    /// The web server of the application's sites, if it exists, and whether it has a floating IP.
+    pub webserver: Option<(String, bool)>,
+    /// A GlusterFS pool that the project may use. Other shared storage stops with one of its servers.
+    pub pool: Option<Name>,
 }
 
 /// Chooses the server for new data among the live ones. The oldest is the least likely to be removed again.

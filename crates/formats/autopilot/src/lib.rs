@@ -12,7 +12,7 @@ mod request;
 pub mod source;
 
 pub use choices::{Choices, describe};
-pub use cluster::{ClusterFacts, Deployed, FOUND, Instance, data_server};
+pub use cluster::{ClusterFacts, Deployed, FOUND, Instance, Redundancy, data_server};
 pub use design::{Design, design, main_service, managed_engine, parts, passphrase_secret, repository, valkey_app};
 pub use facts::{BackupKeys, Certificate, ComposeProject, Facts, Image, Input};
 pub use request::{DesignRequest, FirstDeployment, Source, check_name};

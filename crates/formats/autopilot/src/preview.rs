@@ -83,6 +83,7 @@ pub fn request(
         max: Some(1),
         zero_after: Some(IDLE_TIME),
         guard: None,
+        ha: None,
         scale: own.scale.iter().filter(|entry| entry.ends_with("=0")).cloned().collect(),
         database: text("/engine").or(own.database.clone()),
         database_image: text("/image/name"),

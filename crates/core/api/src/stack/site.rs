@@ -22,6 +22,9 @@ pub struct StackSite {
     /// Compression, lists of addresses, authentication by a service, sticky sessions and maintenance. Omitted options stay.
     #[serde(default, skip_serializing_if = "VisitorOptions::is_empty")]
     pub visitors: VisitorOptions,
+    /// The fewest servers for the site's web server. The manager adds servers to it, and never removes one. This is not stored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub min_servers: Option<u8>,
 }
 
 impl StackSite {

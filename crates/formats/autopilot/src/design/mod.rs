@@ -1,6 +1,7 @@
 //! Works out the objects of an application's stack, and the reason for each, from facts alone.
 
 mod app;
+mod availability;
 mod backup;
 #[cfg(test)]
 mod backup_tests;
@@ -47,7 +48,7 @@ use serde_json::json;
 
 /// The subjects of the reasons, in the order in which they are shown.
 const SUBJECTS: &str = "source job release worker schedule variables port health limits network database valkey data volume site \
-    certificate scaling upgrade backup";
+    certificate scaling upgrade backup ha missing";
 
 /// The stack that Autopilot has worked out for an application. Applying its objects with its origin deploys the application.
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -89,12 +90,15 @@ pub fn design(facts: &Facts) -> Result<Design> {
     let port = port::choose(&mut draft, facts, !addresses.is_empty())?;
     port::add_health_check(&mut draft, facts, port.map(|port| port.number), addresses.first())?;
     volumes::add(&mut draft, facts)?;
+    availability::share_uploads(&mut draft, facts);
     site::add(&mut draft, facts, &addresses, port.map(|port| port.number))?;
     scaling::add(&mut draft, facts, !addresses.is_empty()).map_err(|error| volumes::with_findings(&draft, error))?;
     rollout::configure(&mut draft, facts, !addresses.is_empty()).map_err(|error| volumes::with_findings(&draft, error))?;
     processes::add_others(&mut draft, facts)?;
     valkey::add(&mut draft, facts)?;
+    availability::spread(&mut draft, facts);
     let new_backups = backup::add(&mut draft, facts)?;
+    availability::name_missing(&mut draft, facts);
     variables::move_secrets(&mut draft, facts)?;
     explain_network(&mut draft);
     let Draft { main, others, mut objects, reasons, .. } = draft;

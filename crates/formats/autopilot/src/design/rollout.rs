@@ -13,12 +13,16 @@ const DRAIN_TIMEOUT: Span = Span::seconds(30);
 /// The words in the names of directories that hold uploaded files, which two versions can share.
 const UPLOAD_WORDS: [&str; 6] = ["upload", "media", "attachment", "public", "static", "images"];
 
+/// Whether a directory's name says that it holds uploaded files.
+pub fn is_uploads(path: &str) -> bool {
+    UPLOAD_WORDS.iter().any(|word| path.to_lowercase().contains(word))
+}
+
 /// Returns whether two instances can use the main job's volumes at once, with the reason.
 fn may_overlap(draft: &Draft, facts: &Facts, paths: &[&String]) -> (bool, &'static str) {
     if draft.has_database_file && facts.choices.overlap.is_none() {
         return (false, "it keeps a database file there");
     }
-    let is_uploads = |path: &&String| UPLOAD_WORDS.iter().any(|word| path.to_lowercase().contains(word));
     let mut variables = facts.choices.variables.keys().chain(&facts.choices.secret_variables);
     let has_database = draft.all(Kind::Db).next().is_some() || variables.any(|name| name == "DATABASE_URL");
     let is_file_url = facts.choices.variables.values().any(|value| value.starts_with("sqlite") || value.starts_with("file:"));
@@ -31,7 +35,9 @@ fn may_overlap(draft: &Draft, facts: &Facts, paths: &[&String]) -> (bool, &'stat
         (None, Input::Image { files: Some(files), .. }) if is_file_url || dependencies::sqlite(files).is_some() => {
             (false, "it may keep a database file there")
         }
-        (None, Input::Image { .. } | Input::Deployed { .. }) if paths.iter().all(is_uploads) => (true, "they hold uploads"),
+        (None, Input::Image { .. } | Input::Deployed { .. }) if paths.iter().all(|path| is_uploads(path)) => {
+            (true, "they hold uploads")
+        }
         (None, Input::Image { files: Some(_), .. }) if has_database => (true, "its records are in a database"),
         (None, _) => (false, "it may keep a database file there"),
     }

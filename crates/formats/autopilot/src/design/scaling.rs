@@ -13,6 +13,8 @@ use serde::Deserialize as _;
 use serde_json::json;
 
 const DEFAULT_MAX: u32 = 10;
+/// The fewest instances with `--ha`, so that one serves while the other is replaced.
+const HA_MIN: u32 = 2;
 /// The default target of an instance's requests per second. It scales an application that waits more than it computes.
 const DEFAULT_REQUESTS: u32 = 100;
 
@@ -89,7 +91,8 @@ pub fn add(draft: &mut Draft, facts: &Facts, has_site: bool) -> Result<()> {
     } else {
         let (cpu, requests) = (Some(DEFAULT_CPU), has_site.then_some(DEFAULT_REQUESTS));
         let base = declared.unwrap_or(Autoscaler { cpu, requests, ..Autoscaler::new(replicas.unwrap_or(1).max(1), DEFAULT_MAX) });
-        let min = choices.min.unwrap_or(base.min.min(choices.max.unwrap_or(u32::MAX)));
+        let least = if choices.ha == Some(true) { HA_MIN } else { 0 };
+        let min = choices.min.unwrap_or(base.min.max(least).min(choices.max.unwrap_or(u32::MAX)));
         let rule = Autoscaler {
             min,
             max: choices.max.unwrap_or(base.max.max(min)),

@@ -43,6 +43,7 @@ pub(super) fn facts_after(before: &[StackObject], input: Input, flags: &str) -> 
         next_revision: 2,
         build: None,
         data_server,
+        redundancy: Default::default(),
         may_back_up: true,
         kept_passphrase: "kept".to_owned(),
         instances: Vec::new(),

@@ -56,7 +56,7 @@ pub fn volume_name(job: &Name, target: &str) -> String {
     if is_plain { format!("{job}{}", path.replace('/', ".")) } else { format!("{job}.{}", hex::encode(&path)) }
 }
 
-fn exists(facts: &Facts, volume: &str) -> bool {
+pub fn exists(facts: &Facts, volume: &str) -> bool {
     facts.cluster.find(ObjectKind::Volume, volume).is_some()
 }
 
@@ -217,9 +217,15 @@ pub fn with_findings(draft: &Draft, error: Error) -> Error {
 /// Gives the new volumes a server if the backups go to a directory, which is created on the server that has the data. A running
 /// job's volume goes to its instance, whose files it gets.
 pub fn place(draft: &mut Draft, facts: &Facts, location: &Location) {
+    if matches!(location, Location::Directory(_)) {
+        choose_servers(draft, facts);
+    }
+}
+
+/// Gives the new volumes a server, unless the source has rules for placing its jobs.
+pub fn choose_servers(draft: &mut Draft, facts: &Facts) {
     let jobs = || std::iter::once(&draft.main).chain(&draft.others);
-    let is_placed = jobs().any(|job| job.definition.placement != Default::default());
-    if is_placed || matches!(location, Location::Sftp { .. } | Location::S3) {
+    if jobs().any(|job| job.definition.placement != Default::default()) {
         return;
     }
     let is_new = |volume: &&mut StackObject| volume.kind == ObjectKind::Volume && !exists(facts, &volume.name);

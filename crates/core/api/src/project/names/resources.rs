@@ -280,7 +280,7 @@ impl ObjectNames for StackObject {
 
 impl ObjectNames for StackSite {
     fn visit_names(&mut self, action: NameAction) -> Result<()> {
-        let Self { backend, visitors, self_signed: _, tls: _, acme: _ } = self;
+        let Self { backend, visitors, self_signed: _, tls: _, acme: _, min_servers: _ } = self;
         visitors.visit_names(action)?;
         visit_destination(backend, action)
     }

@@ -17,6 +17,8 @@ use std::path::PathBuf;
 ///
 /// Example: roost autopilot --name shop -e API_TOKEN
 ///
+/// Example: roost autopilot --name shop --ha
+///
 /// Example: roost autopilot wordpress --name blog --url blog.example.org
 #[derive(Args)]
 pub struct AutopilotArgs {

@@ -165,7 +165,9 @@ async fn finish(client: &Client, design: &Design, plan: &StackPlan) -> Result<()
         let (scheme, usual) = if site.tls.is_some() || site.acme.is_some() { ("https", 443) } else { ("http", 80) };
         let port = own.publish.iter().find(|port| port.container == usual && port.host != usual);
         let port = port.map(|port| format!(":{}", port.host)).unwrap_or_default();
-        let line = format!("{} is at {scheme}://{host}{port}, which must lead to server {}", plan.stack, own.server);
+        let servers = Vec::from_iter(own.all_servers().iter().map(Name::as_str)).join(" or ");
+        let target = own.vip.as_ref().map_or_else(|| format!("server {servers}"), |vip| vip.address.to_string());
+        let line = format!("{} is at {scheme}://{host}{port}, which must lead to {target}", plan.stack);
         message::done(&printable(line));
     }
     Ok(())

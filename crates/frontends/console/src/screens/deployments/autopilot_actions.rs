@@ -111,7 +111,8 @@ async fn ask_create(cx: &Context) -> Result<Prompt> {
         line("url", "Host name").help(URL_HELP),
         email_field(),
         Field::new("port", "Port", Input::Number).help("Where the application answers HTTP. By default Roost works it out."),
-        line("options", "Further settings").help("Flags of Autopilot without their hyphens, such as: valkey extension=pgvector"),
+        line("options", "Further settings")
+            .help("Flags of Autopilot without their hyphens, such as: ha valkey extension=pgvector"),
         variables::paste_field("Variables"),
     ]);
     Ok(form)
@@ -156,7 +157,7 @@ fn autopilot(cx: &Context) -> Result<Change> {
 }
 
 /// Lets the manager work the stack out with changed settings, and returns the change that applies it.
-async fn redesign(cx: &Context, change: Change, request: Value) -> Result<Change> {
+async fn redesign(cx: &Context, mut change: Change, request: Value) -> Result<Change> {
     // The command is requested while the user types, and does not depend on the design.
     if matches!(cx.value("intent"), "" | "command") {
         return Ok(change);
@@ -164,6 +165,8 @@ async fn redesign(cx: &Context, change: Change, request: Value) -> Result<Change
     let revision = cx.get::<StackView>(&change.path).await?.stack.revision;
     let design: Value = cx.ask(&format!("{}/design", change.path), &request).await?;
     let body = json!({"objects": design["objects"], "origin": design["origin"], "if_revision": revision});
+    let missing = design["explanation"].as_str().unwrap_or_default().lines().filter_map(|line| line.strip_prefix("missing"));
+    change.notes.extend(missing.map(|what| format!("Still missing: {}", what.trim())));
     Ok(Change {
         body,
         preview: Some(|_, plan| show_plan(plan)),

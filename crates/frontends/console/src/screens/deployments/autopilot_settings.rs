@@ -56,6 +56,7 @@ const SETTINGS: &[Setting] = settings! {
     "url" "url" Form::Words, "Host names", "Such as shop.example.org. With http:// it gets no certificate, and none removes the site.";
     "port" "port" Form::Port, "Port", "Where the application answers HTTP.";
     "health" "health" Form::Word, "Health check", "A path such as /health, or none.";
+    "ha" "ha" Form::Switch, "Survive the loss of a server", "Spreads the instances, the database, the volumes and the web server.";
     "min" "min" Form::Count, "Fewest instances", "";
     "max" "max" Form::Count, "Most instances", "";
     "cpu" "cpu" Form::Percent, "Target CPU use", "Of each instance, such as 70%.";

@@ -152,7 +152,9 @@ impl Autopilot {
             (self.cluster.cached().stacks.get(name).map_or(0, |stack| stack.revision), facts.own.origin().is_none());
         let design = self.design_with(name, request, facts).await?;
         // Later deployments repeat only what may cost an outage or data.
-        let is_shown = |line: &&str| is_first || matches!(line.split(' ').next(), Some("data" | "upgrade" | "backup" | "worker"));
+        let is_shown = |line: &&str| {
+            is_first || matches!(line.split(' ').next(), Some("data" | "upgrade" | "backup" | "worker" | "missing"))
+        };
         design.explanation.lines().filter(is_shown).for_each(show);
         let build = design.origin.build.map(|build| StackBuild { commit: Some(commit.id.to_owned()), ..build });
         let commit_subject = commit.repository.subject(commit.id).await;

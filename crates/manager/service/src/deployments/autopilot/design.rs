@@ -36,7 +36,10 @@ impl Autopilot {
         for db in design.objects.iter_mut().filter(|object| object.kind == ObjectKind::Other(Kind::Db)) {
             let stored = Name::parse("db", &name.project().qualify(&db.name)?)?;
             if let Some(server) = database_volumes::server_for_new(&self.cluster.cached(), &stored) {
-                db.spec["server"] = server.as_str().into();
+                let planned = std::mem::replace(&mut db.spec["server"], server.as_str().into());
+                if db.spec["replica"] == server.as_str() {
+                    db.spec["replica"] = planned;
+                }
             }
         }
         Ok(design)
@@ -58,8 +61,10 @@ impl Autopilot {
         let backups = state.records.in_scope(Kind::Backup, api::project::ProjectScope::One(name.project()));
         let (secret, form) = autopilot::passphrase_secret(name.local());
         let kept_passphrase = self.secret_text(name, &secret).unwrap_or_else(|_| crate::state::records::defaults::generate(form));
+        let own = Deployed(local(own));
         Ok(ClusterFacts {
-            own: Deployed(local(own)),
+            redundancy: super::redundancy::find(&state, name, &own),
+            own,
             all: local(self.stacks.data_objects(name.project())?),
             backups: backups.map(|record| record.name.local().to_owned()).collect(),
             secrets: self.stacks.secret_values(name)?,

@@ -10,6 +10,7 @@ mod first_deployment;
 mod follow;
 mod previews;
 mod push;
+mod redundancy;
 mod remote;
 mod repository;
 mod settings;

@@ -31,6 +31,7 @@ mod requests;
 mod requirements;
 mod resource;
 mod site_protection;
+mod site_servers;
 mod sites;
 mod source;
 mod staging;

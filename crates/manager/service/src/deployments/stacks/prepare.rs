@@ -72,7 +72,8 @@ impl Stacks {
     pub(crate) async fn prepare(&self, actor: &Actor, change: &mut Change<'_>, items: Vec<Item>, dry_run: bool) -> Result<()> {
         self.refresh(&items, change.purpose).await;
         change.webserver_image = webserver_image(&self.cluster.state(), &items);
-        if change.webserver_image.is_some() {
+        let may_add_servers = |item: &Item| matches!(&item.spec, ItemSpec::Site(site) if site.min_servers.is_some());
+        if change.webserver_image.is_some() || items.iter().any(may_add_servers) {
             self.agents.refresh_ports(&[HTTP, HTTPS], None).await;
         }
         let items = Box::pin(self.adapted(change, items)).await?;

@@ -35,7 +35,7 @@ pub(super) fn listed(state: &ClusterState, name: &str, export: impl FnOnce(Spec)
     let alone = Webserver { sites: [(host.to_owned(), site)].into(), ..staging::spec_of(state, webserver).ok()? };
     let Spec::Webserver(mut exported) = export(alone.into()) else { return None };
     let Site { backend, tls, acme, visitors, .. } = exported.sites.remove(host)?;
-    Some(StackSite { backend, self_signed, tls: tls.filter(|_| !self_signed), acme, visitors })
+    Some(StackSite { backend, self_signed, tls: tls.filter(|_| !self_signed), acme, visitors, min_servers: None })
 }
 
 /// Checks the name of a site.
@@ -98,7 +98,9 @@ impl Stacks {
         if checks_backend {
             admit::backends::check(&state, &self.resources.discovery.current(name.project()), name, &webserver.clone().into())?;
         }
-        Ok(staging::store(txn, &self.cluster, name, webserver)?.iter().map(api::view::SummaryLine::message).collect())
+        let warnings = staging::store(txn, &self.cluster, name, webserver)?;
+        let shortage = super::site_servers::stage(txn, &self.cluster, name, wanted.site.min_servers.unwrap_or(1).into())?;
+        Ok(warnings.iter().map(api::view::SummaryLine::message).chain(shortage).collect())
     }
 }
 

@@ -62,6 +62,11 @@ impl Stacks {
             changes.extend(describe(before, after, &webserver, exact)?);
             effects.awaited.push(Awaited::new(webserver));
         }
+        for webserver in super::site_servers::widened(before, after).into_iter().filter(|one| !change.listed.contains(one)) {
+            effects.warnings.push(format!("{webserver} gets further servers, outside the stack"));
+            changes.push(ObjectChange { object: webserver.clone(), action: Action::Change, fields: Vec::new(), restarts: false });
+            effects.awaited.push(Awaited::new(webserver));
+        }
         for item in change.items.iter().map(|one| &one.item).filter(|item| seen.insert(item.object.clone())) {
             let Some(one) = describe(before, after, &item.object, exact)? else { continue };
             let action = if effects.adopted.contains(&item.object) { Action::Adopt } else { one.action };

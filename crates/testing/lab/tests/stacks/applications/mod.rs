@@ -1,5 +1,6 @@
 //! Tests of applications that are deployed from git, with the real `git` and a real web server.
 
+mod availability;
 mod following;
 mod health;
 mod load;

@@ -97,6 +97,25 @@ fn a_second_run_upgrades_and_undo_takes_it_back() {
 }
 
 #[test]
+fn ha_spreads_a_running_application_and_names_what_is_missing() {
+    with_webserver(3, |lab| {
+        let servers = || block_on(lab.cluster.get("/v1/webservers/nginx1")).unwrap()["spec"]["servers"].as_array().map(Vec::len);
+        ok(lab, &format!("{SHOP} --backup-to none"));
+        let plan = lab.roost(&words("autopilot -n shop --ha --dry-run")).assert_code(2);
+        for expected in ["three managers", "roost webserver set nginx1 vip", "a backup outside", "nginx1 gets further servers"] {
+            assert!(plan.to_string().contains(expected), "{expected}\n{plan}");
+        }
+        assert_eq!(servers(), None);
+        ok(lab, "autopilot -n shop --ha -y");
+        assert_eq!((servers(), lab.job("shop").spec.count), (Some(2), 2));
+        assert!(ok(lab, "autopilot -n shop").stderr.contains("is unchanged"));
+        eventually(TIMEOUT, "only the manager is left to lose", || lab.roost(&words("drill --ignore manager")).code == 0);
+        ok(lab, "stack undo shop");
+        assert_eq!(servers(), Some(2));
+    });
+}
+
+#[test]
 fn the_name_of_an_application_stands_for_all_its_processes() {
     with_webserver(1, |lab| {
         lab.ok(&[words(&format!("{SHOP} --backup-to none -e MODE=a")), vec!["--schedule", "mail=@daily send"]].concat());

@@ -1,0 +1,125 @@
+//! Runs the tutorial's application with `--ha`, and switches each of its three servers off under load.
+
+use super::{TIMEOUT, change};
+use lab::{Lab, OUTSIDE, command_line::words, eventually};
+use std::{
+    fs,
+    sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst},
+    thread,
+    time::Duration,
+};
+
+const TUTORIAL: &str = include_str!("../../../../../../docs/deploying.md");
+/// The number of visitors that request the page at the same time.
+const VISITORS: usize = 3;
+/// The number of answers after which the site counts as working.
+const ANSWERS: u64 = 30;
+/// The most requests of one visitor, which bounds the load if the test hangs.
+const REQUESTS_MAX: usize = 100_000;
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// Writes the tutorial's files, and returns their folder.
+fn write_application(lab: &Lab) -> String {
+    let folder = lab.files().join("shop");
+    fs::create_dir(&folder).unwrap();
+    for name in ["app.py", "requirements.txt", "Procfile"] {
+        let (_, block) = TUTORIAL.split_once(&format!("<!-- file: shop/{name} -->\n")).unwrap();
+        let (text, _) = block.split_once('\n').unwrap().1.split_once("```").unwrap();
+        fs::write(folder.join(name), text).unwrap();
+    }
+    folder.display().to_string()
+}
+
+/// What the visitors have been told.
+#[derive(Default)]
+struct Visits {
+    answers: AtomicU64,
+    highest: AtomicU64,
+    is_over: AtomicBool,
+}
+
+impl Visits {
+    /// Requests the page, like a browser that has a DNS record for each server. Fails if the count has lost a visit.
+    fn visit(&self, lab: &Lab, addresses: &str) {
+        let (answered, highest) = (self.answers.load(SeqCst), self.highest.load(SeqCst));
+        let line = format!("curl -sf -m 5 --connect-timeout 2 --noproxy * --resolve shop.test:80:{addresses} http://shop.test/");
+        let page = lab.exec_on(OUTSIDE, &words(&line)).run();
+        let Some(count) = page.text().strip_prefix("Hello, visitor ").and_then(|count| count.parse::<u64>().ok()) else { return };
+        // The application commits before it answers, so every earlier answer stands for a row that must still exist.
+        assert!(
+            count > highest.max(answered),
+            "the count is {count} after {answered} answers, of which the highest was {highest}"
+        );
+        self.highest.fetch_max(count, SeqCst);
+        self.answers.fetch_add(1, SeqCst);
+    }
+
+    fn keep_visiting(&self, lab: &Lab, addresses: &str) {
+        let _end = End(self);
+        for _ in (0..REQUESTS_MAX).take_while(|_| !self.is_over.load(SeqCst)) {
+            self.visit(lab, addresses);
+            thread::sleep(PAUSE);
+        }
+    }
+
+    #[track_caller]
+    fn wait_for_answers(&self, what: &str) {
+        let goal = self.answers.load(SeqCst) + ANSWERS;
+        eventually(TIMEOUT, what, || {
+            assert!(!self.is_over.load(SeqCst), "a visitor has failed");
+            self.answers.load(SeqCst) >= goal
+        });
+    }
+}
+
+/// Ends the visits when one thread ends or fails.
+struct End<'a>(&'a Visits);
+
+impl Drop for End<'_> {
+    fn drop(&mut self) {
+        self.0.is_over.store(true, SeqCst);
+    }
+}
+
+/// Waits until the cluster has all its servers, and can lose any of them.
+fn wait_until_redundant(lab: &Lab) {
+    eventually(TIMEOUT * 2, "all servers are up, and the drill finds nothing", || {
+        let servers = lab.roost(&words("server list -o json"));
+        let servers: Vec<api::view::ServerView> = serde_json::from_str(&servers.stdout).unwrap_or_default();
+        let alive = servers.iter().filter(|one| one.liveness == api::cluster::server::Liveness::Alive);
+        alive.count() == 3 && lab.roost(&["drill"]).code == 0
+    });
+}
+
+#[test]
+#[ignore = "long: builds the tutorial's application, and switches three servers off in turn"]
+fn the_tutorials_application_survives_the_loss_of_each_server() {
+    let lab = &Lab::up_with(3, &["--managers", "3"]);
+    let python = lab::cached("python-image", &[]).join("python.tar");
+    change(lab, &format!("image import {} --name python:3.13", python.display()));
+    ["nginx", "postgresql"].iter().for_each(|app| lab.import_app_image(app));
+    let line = format!("autopilot {} --url http://shop.test --ha -y", write_application(lab));
+    let deploy = lab.command(&words(&line)).env("XDG_CONFIG_HOME", lab.files().to_str().unwrap());
+    let deployed = deploy.timeout(TIMEOUT * 3).run().assert_code(0);
+    assert!(deployed.stderr.contains("an address that moves") && !deployed.stderr.contains("three managers"), "{deployed}");
+    wait_until_redundant(lab);
+
+    let entrances = lab.json(&words("webserver list"))[0]["spec"]["servers"].clone();
+    let address = |server: &serde_json::Value| lab.address(server.as_str().unwrap()).to_string();
+    let addresses = Vec::from_iter(entrances.as_array().unwrap().iter().map(address)).join(",");
+    let visits = Visits::default();
+    thread::scope(|scope| {
+        let _end = End(&visits);
+        for _ in 0..VISITORS {
+            scope.spawn(|| visits.keep_visiting(lab, &addresses));
+        }
+        for server in lab.servers() {
+            visits.wait_for_answers("the site answers");
+            lab.sandbox(&["kill", &server]).run().assert_code(0);
+            visits.wait_for_answers(&format!("the site returns without {server}"));
+            lab.sandbox(&["start", &server]).run().assert_code(0);
+            wait_until_redundant(lab);
+        }
+        visits.wait_for_answers("the site answers with all servers");
+    });
+}
