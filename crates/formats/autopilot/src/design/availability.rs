@@ -9,6 +9,7 @@ use api::{
     backup::Location,
     object::ObjectKind,
     resource::{Kind, db::Failover},
+    spec::Strategy,
     stack::StackObject,
     volume::Driver,
 };
@@ -92,12 +93,16 @@ pub fn spread(draft: &mut Draft, facts: &Facts) {
     lines.extend(copy_volumes(draft, facts));
     draft.all_mut(ObjectKind::Site).for_each(|site| site.spec["min_servers"] = json!(COPIES));
     lines.extend(draft.all(ObjectKind::Site).next().map(|_| format!("the web server runs on at least {COPIES} servers")));
+    // The default strategy can put all instances on the largest server.
+    if draft.main.definition.placement == Default::default() {
+        draft.main.definition.placement.strategy = Strategy::Spread;
+    }
     let main = &draft.main.name;
     let rule = draft.all(Kind::Autoscaler).find(|rule| rule.name == main.as_str());
     let count = rule.and_then(|rule| rule.spec["min"].as_u64()).or(draft.main.definition.count.map(u64::from));
     lines.push(match count.unwrap_or(1) {
         0 | 1 => format!("{main} may have only one instance, so a lost server interrupts it until it has started on another"),
-        _ => format!("the instances of {main} run on different servers"),
+        _ => format!("the instances of {main} are spread over the servers"),
     });
     draft.reasons.extend(lines.into_iter().map(|line| ("ha", line)));
 }
@@ -163,6 +168,7 @@ mod tests {
         let db = spec(&design, Kind::Db, "shop-db");
         assert_eq!([&db["server"], &db["replica"], &db["failover"]], ["s1", "s2", "auto"]);
         assert_eq!(spec(&design, Kind::Autoscaler, "shop")["min"], 2);
+        assert_eq!(spec(&design, ObjectKind::Job, "shop")["placement"]["strategy"], "spread");
         assert_eq!(spec(&design, ObjectKind::Site, "a.test")["min_servers"], 2);
         assert_eq!(spec(&design, ObjectKind::Volume, "shop-valkey.data"), json!({"server": "s1", "settings": {"copies": 2}}));
     }

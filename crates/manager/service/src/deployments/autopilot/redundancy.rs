@@ -6,6 +6,7 @@ use api::{
     cluster::{managers::MemberRole, server::Liveness},
     collections::Order as _,
     object::ObjectKind,
+    project::ProjectScope,
     resource::{Kind, Spec, pool::PoolType},
 };
 use autopilot::{Deployed, Redundancy};
@@ -23,8 +24,8 @@ pub(super) fn find(state: &ClusterState, name: &Name, deployed: &Deployed) -> Re
     servers.order_by_key(|one| one.joined);
     let host = deployed.of_kind(ObjectKind::Site).next().map_or("", |site| site.name.as_str());
     let webserver = Unplaced::new(name.project(), host).choose(state).ok();
-    // Other projects get shared storage only through an administrator.
-    let mut pools = state.records.of_kind(Kind::Pool).filter(|_| name.project().is_default());
+    // Only the default project has pools. Others get shared storage through an administrator.
+    let mut pools = state.records.in_scope(Kind::Pool, ProjectScope::One(name.project()));
     let pool = pools.find(|record| matches!(&record.spec, Spec::Pool(pool) if pool.kind == PoolType::Gluster));
     Redundancy {
         servers: servers.into_iter().map(|one| one.name.clone()).collect(),

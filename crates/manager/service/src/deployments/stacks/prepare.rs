@@ -67,12 +67,16 @@ fn webserver_image(state: &ClusterState, items: &[Item]) -> Option<String> {
     project.qualify(&crate::images::defaults::of_app(WEBSERVER_APP).ok()?.name).ok()
 }
 
+/// Whether an item is a site that may put its web server on further servers.
+fn may_add_servers(item: &Item) -> bool {
+    matches!(&item.spec, ItemSpec::Site(site) if site.min_servers.is_some())
+}
+
 impl Stacks {
     /// Prepares the items in order, so that [`Self::stage`] can stage them.
     pub(crate) async fn prepare(&self, actor: &Actor, change: &mut Change<'_>, items: Vec<Item>, dry_run: bool) -> Result<()> {
         self.refresh(&items, change.purpose).await;
         change.webserver_image = webserver_image(&self.cluster.state(), &items);
-        let may_add_servers = |item: &Item| matches!(&item.spec, ItemSpec::Site(site) if site.min_servers.is_some());
         if change.webserver_image.is_some() || items.iter().any(may_add_servers) {
             self.agents.refresh_ports(&[HTTP, HTTPS], None).await;
         }

@@ -2,14 +2,14 @@
 
 use crate::{
     managed::sites::staging,
-    state::{objects::members::owner_of, records},
+    state::{objects::members::owner_of, records, resources::stage_renames},
 };
 use api::{
     ClusterState, Name, Result,
     cluster::{event::EventReason, server::Liveness},
     collections::Order as _,
     object::ObjectRef,
-    resource::Kind,
+    resource::{Kind, Spec},
 };
 use cluster::{Cluster, Transaction};
 
@@ -35,8 +35,12 @@ pub(super) fn stage(txn: &mut Transaction, cluster: &Cluster, name: &Name, wante
     for server in candidates {
         let mut next = spec.clone();
         next.set_servers(&Vec::from_iter(spec.all_servers().iter().chain([&server.name]).cloned()));
-        match records::stage_upsert(txn, cluster, name, next.clone().into()) {
-            Ok(()) => {
+        let (before, wider) = (txn.state(), Spec::from(next.clone()));
+        let allowed = admit::resource_rights::check(&before, txn.actor(), name, &wider);
+        match allowed.and_then(|()| records::upserted(cluster, &before, name, wider)) {
+            Ok(record) => {
+                stage_renames(txn, &before, &record)?;
+                txn.put(&record)?;
                 txn.event(object.clone(), EventReason::Changed, "a server was added for a site");
                 spec = next;
             }

@@ -7,6 +7,8 @@ mod request;
 mod tests;
 mod versions;
 
+pub(crate) use put::stage_renames;
+
 pub use request::{Prepared, PutOptions, PutRequest};
 
 use crate::{

@@ -178,7 +178,7 @@ fn put_reason(before: &ClusterState, id: &ResourceId) -> EventReason {
 
 /// Changing the servers of a managed service may rename its containers. This moves their plans to the new names, so that the
 /// containers keep running.
-fn stage_renames(txn: &mut Transaction, state: &ClusterState, record: &Record) -> Result<()> {
+pub fn stage_renames(txn: &mut Transaction, state: &ClusterState, record: &Record) -> Result<()> {
     for (from, to) in plan::renames(state, record)? {
         txn.delete(store_key::for_name(store_key::CONTAINER_PLANS, &from))?;
         if let Some(plan) = state.container_plans.get(&from) {

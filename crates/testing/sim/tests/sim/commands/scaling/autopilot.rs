@@ -107,7 +107,8 @@ fn ha_spreads_a_running_application_and_names_what_is_missing() {
         }
         assert_eq!(servers(), None);
         ok(lab, "autopilot -n shop --ha -y");
-        assert_eq!((servers(), lab.job("shop").spec.count), (Some(2), 2));
+        assert_eq!(servers(), Some(2));
+        eventually(TIMEOUT, "there are two instances", || lab.job("shop").healthy == 2);
         assert!(ok(lab, "autopilot -n shop").stderr.contains("is unchanged"));
         eventually(TIMEOUT, "only the manager is left to lose", || lab.roost(&words("drill --ignore manager")).code == 0);
         ok(lab, "stack undo shop");
