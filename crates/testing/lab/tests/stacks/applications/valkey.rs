@@ -9,7 +9,11 @@ fn valkey_needs_its_password_and_keeps_its_data() {
     let lab = &cluster(1, &[]);
     let source = Source::new(lab, "shop");
     source.commit("hello");
-    source.push_to("s1", "shop", "main -o valkey -o backup-to=none").timeout(TIMEOUT * 5).run().assert_code(0);
+    source
+        .push_to("s1", "shop", "main -o url=http://shop.test -o valkey -o backup-to=none")
+        .timeout(TIMEOUT * 5)
+        .run()
+        .assert_code(0);
     let url = lab.ok(&["exec", "shop/1", "--", "sh", "-c", "echo $REDIS_URL"]).text().to_owned();
     let client = |line: &str| {
         let script = format!("unset REDISCLI_AUTH; valkey-cli {line}");
