@@ -59,6 +59,15 @@ fn keep_replica(name: &Name, wanted: &mut Db, present: &Db, basis: &Basis<'_, Db
     warnings
 }
 
+/// Keeps a database's automatic fail-over. Returns a warning if the spec asks for the manual mode.
+fn keep_failover(name: &Name, wanted: &mut Db, present: &Db, basis: &Basis<'_, Db>) -> Option<String> {
+    let is_reduced = present.failover.is_automatic() && !wanted.failover.is_automatic();
+    (is_reduced && basis.is_stale(|old| old.failover == wanted.failover)).then(|| {
+        wanted.failover = present.failover;
+        format!("db {name} keeps its fail-over mode {}", present.failover.as_str())
+    })
+}
+
 /// Keeps a volume's copies, and on the way back also its snapshots. Returns a warning if the settings ask for fewer copies.
 fn keep_copies(wanted: &mut VolumeSettings, present: &Volume, basis: &Basis<'_, VolumeSettings>) -> Option<String> {
     if let Some(schedule) = present.schedule.filter(|_| basis.is_revision()) {
@@ -117,7 +126,10 @@ fn keep_protection(state: &ClusterState, item: &mut Item, declared: Option<&Item
             let declared = declared.and_then(ItemSpec::resource);
             match (spec.as_mut(), state.records.get(id.kind, &id.name).map(|record| &record.spec)) {
                 (Spec::Db(wanted), Some(Spec::Db(present))) => {
-                    keep_replica(&id.name, wanted, present, &Basis::new(purpose, declared.and_then(super::resource::as_db)))
+                    let basis = Basis::new(purpose, declared.and_then(super::resource::as_db));
+                    let mut warnings = keep_replica(&id.name, wanted, present, &basis);
+                    warnings.extend(keep_failover(&id.name, wanted, present, &basis));
+                    warnings
                 }
                 (Spec::Backup(wanted), Some(Spec::Backup(present))) => {
                     // Files that adopt a backup do not ask for the defaults of the values that they leave out.
@@ -272,6 +284,19 @@ mod tests {
             let basis = if declared.is_some() { Basis::Files(declared.as_ref()) } else { Basis::Revision };
             let warnings = keep_replica(&name(), &mut wanted, &db(present), &basis);
             assert_eq!((wanted, warnings.is_empty()), (db(expected), asked == expected), "{asked:?} with {present:?}");
+        }
+    }
+
+    #[test]
+    fn only_a_changed_value_ends_automatic_fail_over() {
+        let manual = db(("s1", Some("s2")));
+        let auto = Db { failover: api::resource::db::Failover::Auto, ..manual.clone() };
+        for (basis, expected) in
+            [(Basis::Revision, &auto), (Basis::Files(Some(&manual)), &auto), (Basis::Files(Some(&auto)), &manual)]
+        {
+            let mut wanted = manual.clone();
+            let warning = keep_failover(&name(), &mut wanted, &auto, &basis);
+            assert_eq!((&wanted, warning.is_some()), (expected, *expected == auto));
         }
     }
 
