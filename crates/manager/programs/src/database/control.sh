@@ -24,6 +24,8 @@ if is_automatic; then
     . /etc/roost/failover.sh
     . /etc/roost/engine_failover.sh
 fi
+. /etc/roost/log.sh
+. /etc/roost/engine_log.sh
 # Roost's own sessions ignore the users' timeouts and modes. The server and the users' shell must not inherit that.
 case $1 in start | shell) ;; *) use_admin_session ;; esac
 
@@ -65,6 +67,7 @@ start)
     adopt_data
     prepare
     choose_settings
+    [ "$role" != primary ] || replay_pending
     [ "$role.$upgrade_phase" != primary.converting ] || freeze
     [ -p /dev/shm/restores ] || mkfifo -m 600 /dev/shm/restores
     # A redirection of the function alone would keep a copy of the lock.
@@ -107,6 +110,9 @@ test_commit)
     exec 9> /dev/shm/committing
     if flock -n 9; then outcome=$(test_commit) || outcome=failed; else outcome=hangs; fi
     echo "\"$outcome\""
+    ;;
+export_log | keep_log)
+    "$@"
     ;;
 check | trial | refusal | convert | upgrade_state | remove_leftovers)
     "$@"

@@ -23,7 +23,7 @@ serve() {
         --character-set-server=utf8mb4 --max-allowed-packet=256M --max-connect-errors=4294967295 --read-only --server-id="$number" \
         --init-connect="$(cat /etc/roost/init_connect.sql)" --innodb-use-native-aio=0 \
         --log-bin=changes --binlog-format=ROW --sync-binlog=1 --expire-logs-days=3 --log-bin-trust-function-creators \
-        --relay-log=relayed --skip-slave-start --master-info-file=/dev/shm/master.info --slave-net-timeout=10 \
+        --relay-log=relayed --log-slave-updates --skip-slave-start --master-info-file=/dev/shm/master.info --slave-net-timeout=10 \
         --rpl-semi-sync-master-enabled --rpl-semi-sync-slave-enabled --rpl-semi-sync-master-wait-no-slave=0 --rpl-semi-sync-master-timeout=3000 \
         "$@"
 }
