@@ -1,4 +1,4 @@
-//! Starts the operations of the backups that are due, and deletes the statuses of deleted backups.
+//! Starts the operations of the backups that are due, ships the logs of databases, and deletes the statuses of deleted backups.
 
 use base::{
     reconcile::{self, Outcome},
@@ -12,6 +12,11 @@ use std::time::Duration;
 const PERIOD: Duration = Duration::from_secs(86_400);
 
 pub fn start(scope: &Scope, cluster: &Cluster, backups: &Backups) {
+    let shipper = backups.clone();
+    scope.component("database logs", async move {
+        shipper.ship_logs().await;
+        Ok(())
+    });
     let (cluster, backups) = (cluster.clone(), backups.clone());
     scope.component("backups", async move {
         cluster.wait_for_reports().await;

@@ -115,6 +115,8 @@ impl Scratch {
         contents: Contents,
         progress: Progress<'_>,
     ) -> Result<String> {
+        // The session of a database's log saves repeatedly. If the last index stays, writing the next one fails.
+        let _ = fs::remove_file(self.data.join(INDEX_FILE));
         let items = self.take_manifests().map_err(error_context("read the copied data"))?;
         if let Some(gone) = contents.volumes.iter().find(|name| !items.contains_key(&contents::volume(name))) {
             return Err(Error::not_found(format!("volume {gone} has vanished")));

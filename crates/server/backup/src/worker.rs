@@ -92,6 +92,7 @@ impl Worker {
             Task::State => encode_result(scratch.state()),
             Task::Install { item, to, replace } => encode_result(scratch.install(&item, &to, replace)),
             Task::Forget(snapshots) => encode_result(scratch.repository.forget(&snapshots)),
+            Task::Drop(snapshots) => encode_result(scratch.repository.drop_snapshots(&snapshots)),
             Task::MakeRoom(snapshots) => encode_result(scratch.repository.make_room(&snapshots)),
         }
     }

@@ -65,6 +65,9 @@ pub struct Backup {
     /// Whether scheduled runs are suspended.
     #[serde(default)]
     pub paused: bool,
+    /// For a database: also save its transaction log every 30 seconds, so that it can be restored to any second.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub continuous: bool,
 }
 
 const fn day() -> Span {
@@ -131,7 +134,13 @@ impl Backup {
             hook_timeout: hook_timeout(),
             timeout: day(),
             paused: false,
+            continuous: false,
         }
+    }
+
+    /// Whether the backup saves its database's log now.
+    pub const fn ships_log(&self) -> bool {
+        self.continuous && !self.paused
     }
 }
 
@@ -154,6 +163,7 @@ impl Resource for Backup {
                 matches!(self.subject, Subject::Config(_) | Subject::Secret(_)),
                 "configs and secrets are saved with a container, a job or the cluster: back up one of those",
             ),
+            (self.continuous && !matches!(self.subject, Subject::Db(_)), "--continuous needs a database: back up db/NAME"),
             (is_sealed, "the manager encrypts the passphrase and the credentials: give their values"),
             (
                 self.subject == Subject::Cluster && self.hooks != Hooks::default(),

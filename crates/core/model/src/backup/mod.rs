@@ -2,6 +2,7 @@
 
 pub mod contents;
 mod location;
+pub mod log;
 mod repository;
 mod restore_point;
 mod retention;
@@ -10,7 +11,7 @@ mod stats;
 
 pub use location::{BucketLookup, Location};
 pub use repository::{BackupForget, BackupRepair, Findings, Repaired, RepositoryDamage, RepositoryLock};
-pub use restore_point::{Point, ResticSnapshot, Series};
+pub use restore_point::{Point, ResticSnapshot, Series, Window};
 pub use retention::{Hold, Loss, Period};
 pub use stats::VolumeStats;
 
@@ -146,13 +147,17 @@ pub struct Status {
     pub held: Vec<Hold>,
     /// The user has released the holds on restore points up to this time, so these points expire normally.
     pub released: Option<Timestamp>,
+    /// How far the database's log is saved. Absent unless the backup is continuous.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub log: Option<log::LogStatus>,
 }
 
 impl Status {
-    /// Returns a one-word failure state and its error, if the last proof, run or expiry failed.
+    /// Returns a one-word failure state and its error, if the last proof, run or expiry failed, or the log is not saved.
     pub fn failure(&self) -> Option<(&'static str, &Error)> {
         let all = [("proof-failed", &self.proof), ("failed", &self.run), ("prune-failed", &self.expiry)];
-        all.into_iter().find_map(|(word, outcome)| Some((word, outcome.as_ref()?.error.as_ref()?)))
+        let failed = all.into_iter().find_map(|(word, outcome)| Some((word, outcome.as_ref()?.error.as_ref()?)));
+        failed.or_else(|| Some(("log-failed", self.log.as_ref()?.error.as_ref()?)))
     }
 }
 
@@ -213,6 +218,9 @@ pub struct BackupView {
 pub struct BackupRestore {
     /// The restore point. Default: the newest.
     pub point: Option<String>,
+    /// For a database with a continuous backup: replay its log up to this moment.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub at: Option<log::Moment>,
     /// The object to restore from the restore point. Default: the object that the backup is configured to save.
     pub only: Option<Subject>,
     /// The server that the object was saved on, if several servers had it.

@@ -31,9 +31,14 @@ impl ResticSnapshot {
         self.tags.iter().find_map(|tag| tag.strip_prefix(&prefix)?.parse().ok())
     }
 
+    /// Returns the creation time of the cluster that saved the snapshot, or `None` if Roost did not create it.
+    pub fn cluster(&self) -> Option<Timestamp> {
+        self.tag_value("cluster").map(Timestamp)
+    }
+
     /// Returns the time of the backup run and the backup that it belongs to, or `None` if Roost did not create the snapshot.
     pub fn run(&self) -> Option<(Timestamp, Series)> {
-        let cluster = Timestamp(self.tag_value("cluster")?);
+        let cluster = self.cluster()?;
         Some((
             Timestamp(self.tag_value("time")?),
             Series { cluster, backup: self.tag_value("backup")?, subject: self.tag_value("subject")? },
@@ -61,6 +66,37 @@ impl Series {
     }
 }
 
+/// The times to which a database can be restored. Both ends are whole seconds, and are included.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "RestoreWindow")]
+pub struct Window {
+    /// The earliest time.
+    pub from: Timestamp,
+    /// The latest time.
+    pub until: Timestamp,
+}
+
+impl Window {
+    /// Joins the windows that overlap, and returns all in order.
+    pub fn merge(mut all: Vec<Self>) -> Vec<Self> {
+        all.sort();
+        let mut merged: Vec<Self> = Vec::new();
+        for window in all {
+            match merged.last_mut() {
+                Some(last) if window.from <= last.until => last.until = last.until.max(window.until),
+                _ => merged.push(window),
+            }
+        }
+        merged
+    }
+}
+
+impl std::fmt::Display for Window {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} to {}", self.from, self.until)
+    }
+}
+
 /// A restore point: the data that one backup run saved.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "RestorePoint")]
@@ -85,6 +121,9 @@ pub struct Point {
     /// Whether a proof or a repair has found that some of the restore point's data is lost.
     #[serde(default)]
     pub damaged: bool,
+    /// The times to which the saved log can bring the restore point's database.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub window: Option<Window>,
 }
 
 impl Point {
@@ -116,6 +155,7 @@ impl Point {
             parts: parts.iter().filter_map(|part| Some((server(part)?, part.id.clone()))).collect_map(),
             held: false,
             damaged: false,
+            window: None,
         })
     }
 

@@ -102,6 +102,18 @@ pub enum Task {
     /// Deletes these snapshots and the files with only unused data, in a repository that is too full for a [`Task::Forget`]. The
     /// index still lists the deleted data, so nothing may be saved until a `Forget` or a [`Task::Repair`] has succeeded.
     MakeRoom(Vec<String>),
+    /// Removes these snapshots, and leaves their data to the next [`Task::Forget`].
+    Drop(Vec<String>),
+}
+
+impl Task {
+    /// Whether nothing may be saved to the repository during the task.
+    pub const fn is_exclusive(&self) -> bool {
+        matches!(
+            self,
+            Self::Check | Self::Repair | Self::Locks | Self::Unlock(_) | Self::Forget(_) | Self::MakeRoom(_) | Self::Drop(_)
+        )
+    }
 }
 
 /// A command from the manager to the agent in a backup session.
@@ -111,6 +123,8 @@ pub enum Order {
     Task(Task),
     /// Takes a point-in-time copy of volumes and container files. Returns [`CaptureFailures`], or null if there are none.
     Capture(Capture),
+    /// Copies the export of a database's log, which is `directory` in the root of its volume, into the scratch directory as `item`.
+    CopyLog { volume: String, storage: Option<Storage>, directory: String, item: String },
     /// Copies the server's key and certificate into the scratch directory.
     Identity,
     /// Copies the image with this digest into the scratch directory.

@@ -25,7 +25,7 @@ pub fn lock_holder(state: &ClusterState, hostname: &str, snapshots: &[ResticSnap
         let founded = state.cluster.as_ref().map(|cluster| cluster.created);
         let saved: Vec<_> = snapshots.iter().filter(|saved| saved.hostname == hostname).collect();
         !saved.is_empty()
-            && saved.iter().all(|saved| saved.run().is_some_and(|(_, series)| Some(series.cluster) == founded))
+            && saved.iter().all(|saved| saved.cluster().is_some_and(|cluster| Some(cluster) == founded))
             && state.servers.keys().all(|server| server.as_str() != hostname)
     } else {
         named.iter().all(|server| state.liveness(&server.name) == Liveness::Lost)

@@ -7,6 +7,7 @@ pub mod contents;
 mod hold;
 pub mod job;
 pub mod lineage;
+pub mod log;
 pub mod maintenance;
 pub mod omitted;
 pub mod path;
@@ -25,7 +26,8 @@ use api::{
 const RETRY_DELAY: Span = Span::seconds(900);
 
 /// Returns when the next backup run is due. Any number of missed runs results in a single catch-up run. Damage that was
-/// found since the last run started also brings the next one forward, because the newest restore point may be lost.
+/// found since the last run started also brings the next one forward, because the newest restore point may be lost. So does a gap
+/// in a database's log.
 pub fn next_run(spec: &Backup, status: &Status) -> Timestamp {
     match &status.run {
         None => Timestamp(0),
@@ -34,7 +36,7 @@ pub fn next_run(spec: &Backup, status: &Status) -> Timestamp {
         }
         Some(last) => {
             let found = status.damage.as_ref().and_then(|damage| damage.repair_due).filter(|found| *found >= last.at);
-            let scheduled = last.at.after(spec.every);
+            let scheduled = last.at.after(spec.every).min(log::run_due(status, last.at).unwrap_or(Timestamp(u64::MAX)));
             found.map_or(scheduled, |found| found.after(RETRY_DELAY).min(scheduled))
         }
     }

@@ -48,7 +48,8 @@ pub fn trash_warning(binary: &Binary, state: &ClusterState) -> Option<String> {
 /// Names the objects that keep a cluster from returning to release 0.2.0.
 fn added_in_0_3(state: &ClusterState) -> Vec<String> {
     let settings = [site_options(state), providers_and_ipv6(state), ipv6_settings(state), s3_settings(state)].concat();
-    [linked_files(state), settings, data_of_debian_13(state), automatic_failover(state), database_extensions(state)].concat()
+    let databases = [data_of_debian_13(state), automatic_failover(state), database_extensions(state)].concat();
+    [linked_files(state), settings, databases, continuous_backups(state)].concat()
 }
 
 /// Names the databases whose fail-over mode release 0.2.0 cannot decode.
@@ -62,6 +63,13 @@ fn database_extensions(state: &ClusterState) -> Vec<String> {
     let has_any = |spec: &Spec| matches!(spec, Spec::Db(db) if !db.extensions.is_empty());
     let databases = state.records.of_kind(Kind::Db).filter(|record| has_any(&record.spec));
     databases.map(|record| format!("db {} (extensions)", record.name)).collect()
+}
+
+/// Names the backups that save a database's log. Release 0.2.0 cannot decode them.
+fn continuous_backups(state: &ClusterState) -> Vec<String> {
+    let backups =
+        state.records.of_kind(Kind::Backup).filter(|record| matches!(&record.spec, Spec::Backup(own) if own.continuous));
+    backups.map(|record| format!("backup {} (continuous)", record.name)).collect()
 }
 
 /// Names the backups with settings that release 0.2.0 cannot decode.

@@ -24,8 +24,6 @@ if is_automatic; then
     . /etc/roost/failover.sh
     . /etc/roost/engine_failover.sh
 fi
-. /etc/roost/log.sh
-. /etc/roost/engine_log.sh
 # Roost's own sessions ignore the users' timeouts and modes. The server and the users' shell must not inherit that.
 case $1 in start | shell) ;; *) use_admin_session ;; esac
 

@@ -1,4 +1,4 @@
-# The transaction log of continuous backups, for the script `control`. engine_log.sh has the parts that differ between the engines.
+# The transaction log of continuous backups, for the script `control`. The files *_log.sh have what differs between the engines.
 #
 # A cursor is one word that names a position in the log, with a digest of the bytes before it.
 # shellcheck shell=sh disable=SC2154,SC2034

@@ -64,8 +64,8 @@ pub fn config_dir(spec: &Db, instance: &Instance) -> ConfigDir {
     let upgrade = spec.upgrades.latest.as_ref().map(|upgrade| format!("{} {}\n", upgrade.phase.as_str(), upgrade.started.0));
     dir.add_text("upgrade", upgrade.unwrap_or_else(|| "none 0\n".to_owned()));
     dir.add_text("settings.sh", include_str!("settings.sh"));
-    dir.add_text("upgrade.sh", include_str!("upgrade.sh"));
-    dir.add_text("log.sh", include_str!("log.sh"));
+    // A proof mounts the files that its restore point lists, so a new script is appended to an existing file.
+    dir.add_text("upgrade.sh", concat!(include_str!("upgrade.sh"), include_str!("log.sh")));
     add_settings(&mut dir, spec);
     let Instance { role, primary_host, round, server_number, replica_subnet } = instance;
     dir.add_text("role", format!("{} {} {primary_host} {server_number}\n", role.as_str(), spec.history.replica.0));

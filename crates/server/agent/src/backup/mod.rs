@@ -124,6 +124,12 @@ impl Session<'_> {
                 // A manager of version 0.2.0 accepts only null, and so saves nothing that it would take for complete.
                 return model::json::to_value(has_any.then_some(failures)).map_err(failed);
             }
+            Order::CopyLog { volume, storage, directory, item } => {
+                let export = attach_volume(self.ctx, volume, storage).await?.join(directory);
+                // The worker would skip a missing tree. It follows no link that the container may put here.
+                on_path(&export, fs::symlink_metadata).await.map_err(|_| failed("the export of the log has vanished"))?;
+                self.run_task(Task::Copy([(item, export)].into())).await?;
+            }
             Order::Identity => {
                 let identity = Path::new(model::path::STATE_DIR).join("identity");
                 self.run_task(Task::Copy([(contents::IDENTITY.to_owned(), identity)].into())).await?;

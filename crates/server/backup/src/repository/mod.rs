@@ -127,6 +127,12 @@ impl Repository {
         }
     }
 
+    /// Removes snapshots without the data that only they need, which is much faster than a prune.
+    pub(crate) fn drop_snapshots(&self, snapshots: &[String]) -> Result<()> {
+        let arguments: Vec<_> = ["forget", "--quiet"].into_iter().chain(snapshots.iter().map(String::as_str)).collect();
+        self.run_with_lock(&arguments, &self.failure("prune"), &mut |_| {})
+    }
+
     /// Whether restic can omit the scan with which it estimates the total size. Version 0.14 cannot.
     fn can_skip_scan(&self) -> bool {
         self.restic.output(&["backup", "--help"], "").is_ok_and(|help| String::from_utf8_lossy(&help).contains("--no-scan "))

@@ -172,7 +172,7 @@ impl Worker {
             Task::State => serde_json::from_slice(&fs::read(self.data.join(STATE)).map_err(failed)?).map_err(failed),
             Task::Install { item, to, .. } => replace_tree(&self.data.join(item), &to).map_err(failed).and_then(encode),
             Task::Forget(ids) => with_repository(&self.repository, |own| own.forget(&ids))?.and_then(encode),
-            Task::MakeRoom(ids) => with_repository(&self.repository, |own| own.delete(&ids)).and_then(encode),
+            Task::MakeRoom(ids) | Task::Drop(ids) => with_repository(&self.repository, |own| own.delete(&ids)).and_then(encode),
             Task::Merge { .. } => Err(Error::usage("the simulation does not restore single files")),
         }
     }

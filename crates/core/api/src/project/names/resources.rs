@@ -213,6 +213,7 @@ fn visit_backup(backup: &mut Backup, action: NameAction) -> Result<()> {
         keep_monthly: _,
         prove_every: _,
         hooks: _,
+        continuous: _,
         hook_timeout: _,
         timeout: _,
         paused: _,
@@ -401,7 +402,7 @@ impl ObjectNames for BackupRepair {
 
 impl ObjectNames for BackupRestore {
     fn visit_names(&mut self, action: NameAction) -> Result<()> {
-        let Self { only, name, point: _, from: _, server: _, replace: _, keep_volumes: _, path: _, to: _ } = self;
+        let Self { only, name, point: _, at: _, from: _, server: _, replace: _, keep_volumes: _, path: _, to: _ } = self;
         only.visit_names(action)?;
         name.visit_names(action)
     }

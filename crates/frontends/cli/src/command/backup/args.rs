@@ -1,5 +1,6 @@
 //! The arguments of `roost backup` and `roost restore`.
 
+use super::window::parse_moment;
 use crate::{
     command::login::prompt,
     output::{self, Format, ListArgs},
@@ -9,7 +10,7 @@ use crate::{
 };
 use api::{
     Error, Name, Result, Span,
-    backup::{BucketLookup, Location, Recovery, Subject, session::Access},
+    backup::{BucketLookup, Location, Recovery, Subject, log::Moment, session::Access},
     resource::Backup,
 };
 
@@ -37,7 +38,7 @@ pub enum Command {
     /// Example: roost backup list
     #[command(visible_alias = "ls")]
     List(ListArgs),
-    /// Show the settings of a backup
+    /// Show the settings of a backup, and the times to which it can restore a database
     ///
     /// Example: roost backup show blog
     Show(ShowArgs),
@@ -201,6 +202,12 @@ pub struct Settings {
     /// Timeout for a run, a test restore or a restore (default for a new backup: 1d)
     #[arg(long, value_name = "DURATION")]
     timeout: Option<Span>,
+    /// For a database: also save its log every 30 seconds, so that it can be restored to any second
+    #[arg(long, conflicts_with = "no_continuous")]
+    continuous: bool,
+    /// Stop saving the database's log
+    #[arg(long)]
+    no_continuous: bool,
 }
 
 impl Settings {
@@ -216,6 +223,7 @@ impl Settings {
         spec.hooks.check = self.check.clone().or(spec.hooks.check.take());
         spec.hook_timeout = self.hook_timeout.unwrap_or(spec.hook_timeout);
         spec.timeout = self.timeout.unwrap_or(spec.timeout);
+        spec.continuous = self.continuous || spec.continuous && !self.no_continuous;
     }
 }
 
@@ -237,6 +245,12 @@ pub struct RestoreArgs {
     /// The restore point (default: the newest)
     #[arg(long, value_name = "ID")]
     pub point: Option<String>,
+    /// For a continuous backup: restore what was committed before this time, as in '2027-01-02 14:03', 10m or latest
+    #[arg(long, value_name = "TIME", value_parser = parse_moment)]
+    pub at: Option<Moment>,
+    /// Like --at, with the start of a revision of the database's stack or application (default: the last deployment)
+    #[arg(long, value_name = "REVISION", conflicts_with = "at")]
+    pub before_deployment: Option<Option<u32>>,
     /// Restore only this object: volume/NAME, container/NAME, job/NAME, db/NAME, config/NAME or secret/NAME
     #[arg(long, value_name = "SUBJECT")]
     pub only: Option<Subject>,

@@ -3,18 +3,19 @@
 mod args;
 mod list;
 mod wait;
+mod window;
 
 pub use args::{Command, KeyArgs, RecoveryArgs};
 pub use wait::{check_first_run, for_first_run};
 
 use crate::{
     client::change::{Route, apply_change, send_dry_run},
-    output::{self, message},
-    resource::{self, ResourceRef},
+    output::{self, Format, message},
+    resource::{self, ResourceRef, ShowArgs},
 };
 use api::{
     Error, Name, Result,
-    backup::{BackupForget, BackupRepair, BackupRestore, Subject},
+    backup::{BackupForget, BackupRepair, BackupRestore, Subject, log::Moment},
     path,
     resource::{Backup, Kind, Resource as _},
     view::{ChangeSummary, VolumeView},
@@ -30,17 +31,14 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
         Command::Add(args) => add(client, args).await,
         Command::Set(args) => set(client, args).await,
         Command::List(args) => list::list_backups(client, &args).await,
-        Command::Show(args) => resource::show(client, Kind::Backup, &args).await,
+        Command::Show(args) => show(client, &args).await,
         Command::Points { name, output } => {
             let args = output::ListArgs { output, ..Default::default() };
             output::list(client.get(&action_path(&name, "points")).await?, list::POINT_COLUMNS, &args).map(|()| 0)
         }
         Command::Run(args) => run_operation(client, &args, "run", &()).await,
         Command::Prove(args) => run_operation(client, &args, "prove", &()).await,
-        Command::Restore(RestoreArgs { work: args, point, only, from, beside, server, replace, keep_volumes, path, to }) => {
-            let request = BackupRestore { point, only, from, name: beside, server, replace, keep_volumes, path, to };
-            run_operation(client, &args, "restore", &request).await
-        }
+        Command::Restore(args) => restore(client, args).await,
         Command::Cancel { name, change: args } => {
             apply_change(client, Route::post(&action_path(&name, "cancel")), &(), args.dry_run).await
         }
@@ -54,6 +52,25 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
 
 fn action_path(name: &Name, verb: &str) -> String {
     format!("{}/{verb}", resource::resource_path(Kind::Backup, name))
+}
+
+/// A paused backup may give access to the log that another cluster has saved.
+async fn show(client: &Client, args: &ShowArgs) -> Result<u8> {
+    let code = resource::show(client, Kind::Backup, args).await?;
+    if args.output == Format::Table {
+        let (_, spec) = resource::get::<Backup>(client, Kind::Backup, &args.name).await?;
+        if spec.continuous || spec.paused && matches!(spec.subject, Subject::Db(_)) {
+            window::print(client, &action_path(&args.name, "points")).await?;
+        }
+    }
+    Ok(code)
+}
+
+async fn restore(client: &Client, args: RestoreArgs) -> Result<u8> {
+    let at = args.at.or(args.before_deployment.map(Moment::Deployment));
+    let RestoreArgs { work, point, only, from, beside, server, replace, keep_volumes, path, to, .. } = args;
+    let request = BackupRestore { point, at, only, from, name: beside, server, replace, keep_volumes, path, to };
+    run_operation(client, &work, "restore", &request).await
 }
 
 async fn add(client: &Client, args: AddArgs) -> Result<u8> {

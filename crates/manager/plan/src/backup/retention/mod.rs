@@ -3,7 +3,10 @@
 //! The rules by count and by period match those of `restic forget`. A restore point with the last copy of a volume's data is kept
 //! as well (see [`super::hold`]).
 
-use super::hold::{self, Finding, Inventory};
+use super::{
+    hold::{self, Finding, Inventory},
+    log::Archive,
+};
 use api::{
     Timestamp,
     backup::{Hold, Period, Point, ResticSnapshot, Series, Status},
@@ -52,8 +55,11 @@ impl Retention<'_> {
         keep_witnesses(&mut kept, &inventories, &findings);
         let is_expired =
             |saved: &&ResticSnapshot| saved.run().is_some_and(|(time, own)| own == *self.series && !kept.contains(&time));
+        // Points that are kept for their day, week or month, or are held, keep no log.
+        let oldest = complete.iter().take(self.spec.keep as usize).min().copied();
+        let log = Archive::new(snapshots, &self.status.damage.clone().unwrap_or_default()).expired(self.series, oldest);
         Expiry {
-            expired: snapshots.iter().filter(is_expired).map(|saved| saved.id.clone()).collect(),
+            expired: snapshots.iter().filter(is_expired).map(|saved| saved.id.clone()).chain(log).collect(),
             held: findings.into_iter().map(|finding| finding.hold).collect(),
         }
     }

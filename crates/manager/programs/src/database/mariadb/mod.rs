@@ -13,8 +13,7 @@ pub const POSITION_FILE: &str = "mysql/changes.state";
 pub fn add_files(dir: &mut ConfigDir, spec: &Db, replica: Option<Ipv4Net>) {
     dir.add_text("engine.sh", include_str!("mysql.sh"));
     dir.add_text("engine_settings.sh", include_str!("mysql_settings.sh"));
-    dir.add_text("engine_upgrade.sh", include_str!("mysql_upgrade.sh"));
-    dir.add_text("engine_log.sh", include_str!("mysql_log.sh"));
+    dir.add_text("engine_upgrade.sh", concat!(include_str!("mysql_upgrade.sh"), include_str!("mysql_log.sh")));
     dir.add_text("engine_raw.sh", include_str!("mysql_raw.sh"));
     dir.add_text("my.cnf", include_str!("my.cnf"));
     dir.add_text("wanted.sql", sql::wanted(spec));

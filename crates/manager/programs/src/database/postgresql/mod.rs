@@ -13,8 +13,7 @@ pub const POSITION_FILE: &str = "postgresql/global/pg_control";
 pub fn add_files(dir: &mut ConfigDir, spec: &Db, replica: Option<Ipv4Net>) {
     dir.add_text("engine.sh", include_str!("postgresql.sh"));
     dir.add_text("engine_settings.sh", include_str!("postgresql_settings.sh"));
-    dir.add_text("engine_upgrade.sh", include_str!("postgresql_upgrade.sh"));
-    dir.add_text("engine_log.sh", include_str!("postgresql_log.sh"));
+    dir.add_text("engine_upgrade.sh", concat!(include_str!("postgresql_upgrade.sh"), include_str!("postgresql_log.sh")));
     dir.add_text("engine_raw.sh", include_str!("postgresql_raw.sh"));
     dir.add_text("wanted.sql", sql::wanted(spec));
     let kind = if spec.tls.mode == TlsMode::Required { "\nhostssl " } else { "\nhost " };

@@ -103,6 +103,10 @@ fn keep_backup(name: &Name, wanted: &mut Backup, present: &Backup, basis: &Basis
         wanted.every = present.every;
         kept.push("interval");
     }
+    if present.continuous && !wanted.continuous && basis.is_stale(|old| !old.continuous) {
+        wanted.continuous = true;
+        kept.push("continuous log");
+    }
     (!kept.is_empty())
         .then(|| format!("backup {name} keeps its {}; to change that: roost backup set {name} --help", kept.join(" and ")))
 }

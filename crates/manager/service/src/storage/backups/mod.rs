@@ -9,8 +9,10 @@ mod expire;
 mod instance;
 mod lineage;
 mod locks;
+mod log;
 mod maintenance;
 pub(crate) mod metrics;
+mod replay;
 mod repository;
 mod requests;
 mod restore;
@@ -40,7 +42,7 @@ use api::{
 };
 use cluster::{CachedState, Cluster, Transaction, clock};
 use operation::{Context, Operations, Runner};
-use plan::backup::contents;
+use plan::backup::{contents, log::Archive};
 use repository::Repositories;
 use session::Session;
 use std::sync::Arc;
@@ -59,6 +61,9 @@ pub struct Backups {
     /// The cluster's CA, which a cluster backup contains.
     authority: Arc<ClusterAuthority>,
     repositories: Arc<Repositories>,
+    /// Keeps the shipments of logs apart from the tasks for which restic needs a repository for itself.
+    log_writers: Arc<Repositories>,
+    slots: Arc<log::Slots>,
     last_listing: Arc<expire::LastListing>,
 }
 
@@ -70,6 +75,8 @@ impl Backups {
             operations: operations.clone(),
             authority: Arc::clone(authority),
             repositories: Arc::default(),
+            log_writers: Arc::default(),
+            slots: Arc::default(),
             last_listing: Arc::default(),
         }
     }
@@ -199,7 +206,9 @@ impl BackupContext {
 
     fn status_in(&self, cached: &CachedState) -> Status {
         let stored = cached.backups.get(self.name.as_str()).filter(|status| status.of == self.identity);
-        stored.map_or_else(|| Status { of: self.identity.clone(), ..Status::default() }, |status| Status::clone(status))
+        let status =
+            stored.map_or_else(|| Status { of: self.identity.clone(), ..Status::default() }, |status| Status::clone(status));
+        Status { log: status.log.filter(|_| self.spec.ships_log()), ..status }
     }
 
     fn status(&self) -> Status {
@@ -270,6 +279,8 @@ impl BackupContext {
         points.iter_mut().for_each(|point| point.damaged = damage.affects_point(point));
         points.retain(|point| point.series.subject == self.spec.subject.to_string());
         points.iter_mut().for_each(|point| point.held = held.iter().any(|hold| hold.point == point.id));
+        let archive = Archive::new(&saved, &damage);
+        points.iter_mut().for_each(|point| point.window = archive.window(point));
         Ok(points)
     }
 

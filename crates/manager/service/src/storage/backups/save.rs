@@ -63,6 +63,8 @@ impl Missing {
 pub async fn run(job: &BackupContext, has_written: &mut bool) -> Result<Completion> {
     locks::remove_dead(job).await;
     let repairs = Box::pin(damage::repair_if_due(job)).await;
+    // The log restores only the points that were started after its first shipment.
+    job.ship_log().await;
     match save(job, has_written).await {
         Ok(Completion { summary, warnings }) => Ok(Completion { summary, warnings: [repairs, warnings].concat() }),
         Err(error) => Err(Error { details: [error.details, repairs].concat(), ..error }),
@@ -84,6 +86,7 @@ async fn save(job: &BackupContext, has_written: &mut bool) -> Result<Completion>
         (state.or(records), [unreadable, inner_mounts, omitted::warnings(&cluster, subject, &parts)].concat());
     let own = parts.remove(&lead).ok_or_else(|| Error::unreachable(format!("no server of {subject} answers")))?;
     let Captured { mut session, earlier, contents, failures } = capture(job, &lead, &own).await?;
+    tags.extend(job.spec.continuous.then(|| api::backup::log::copied_tag(clock::now())));
     let has_more = *subject == Subject::Cluster || !parts.is_empty() || contents.has_data();
     if let Some(error) = failures.skipped.values().next().filter(|_| !has_more) {
         let details = error.details.iter().cloned().chain(failures.after_hooks.iter().map(ToString::to_string)).collect();

@@ -71,6 +71,8 @@ impl Session {
     }
 
     pub async fn task<T: DeserializeOwned>(&mut self, task: Task) -> Result<T> {
+        let (writers, to) = (&self.job.backups.log_writers, &self.job.spec.to);
+        let _alone = if task.is_exclusive() { Some(writers.lock(to).await) } else { None };
         self.order(Order::Task(task)).await
     }
 

@@ -1,7 +1,13 @@
 //! Tests (proves) the newest restore point: checks the repository, restores everything, and runs each check in a throw-away
 //! container.
 
-use super::{BackupContext, Completion, SCHEDULER, damage, definitions::Definitions, instance, locks, session::Session};
+use super::{
+    BackupContext, Completion, SCHEDULER, damage,
+    definitions::Definitions,
+    instance, locks,
+    replay::{self, Replay},
+    session::Session,
+};
 use api::{
     ClusterState, Error, Name, Result,
     backup::{
@@ -32,6 +38,10 @@ const CHECK_RETRY_DELAY: Duration = Duration::from_millis(300);
 pub async fn run(job: &BackupContext) -> Result<Completion> {
     let (point, damage_warning) = check_repository(job).await?;
     let (mut checked, mut warnings) = (Vec::new(), Vec::from_iter(damage_warning));
+    let at = replay::latest(job, &point).await?;
+    if job.spec.ships_log() && at.is_none() {
+        warnings.push(format!("no saved log continues restore point {}, so none was replayed", point.id));
+    }
     // Start with the part from the server that wrote the last restic snapshot, because that part has the images.
     let mut parts: Vec<_> = point.parts.clone().into_iter().collect();
     parts.order_by_key(|(server, _)| *server != point.lead);
@@ -40,12 +50,14 @@ pub async fn run(job: &BackupContext) -> Result<Completion> {
         let mut session = Session::open(job, &job.first_alive([server])).await?;
         let contents: Contents = session.task(Task::Open(snapshot)).await?;
         warnings.extend(contents.omitted.iter().cloned());
-        checked.extend(prove_part(&mut session, contents, has_cluster).await?);
+        checked.extend(prove_part(&mut session, contents, has_cluster, at.map(|at| Replay { point: &point, at })).await?);
         session.close().await;
     }
     job.update_status(|status| (status.proven, status.proven_point) = (Some(clock::now()), Some(point.id.clone()))).await?;
     let checks = if checked.is_empty() { "no check to run".to_owned() } else { format!("checked {}", checked.join(", ")) };
-    Ok(Completion { summary: format!("proved {}: restored and verified {}, {checks}", point.id, point.size), warnings })
+    let replayed = at.filter(|_| !checked.is_empty()).map(|at| format!(" with the log up to {at}")).unwrap_or_default();
+    let summary = format!("proved {}: restored and verified {}, {checks}{replayed}", point.id, point.size);
+    Ok(Completion { summary, warnings })
 }
 
 /// Checks the repository's integrity. Returns the newest complete restore point, and a warning if older ones are damaged.
@@ -77,9 +89,17 @@ fn newest_point(job: &BackupContext, points: Vec<Point>) -> Result<Point> {
 }
 
 /// Restores and verifies one server's part of a restore point. Returns the names of the instances that were checked.
-async fn prove_part(session: &mut Session, contents: Contents, has_cluster: bool) -> Result<Vec<String>> {
+async fn prove_part(
+    session: &mut Session,
+    contents: Contents,
+    has_cluster: bool,
+    log: Option<Replay<'_>>,
+) -> Result<Vec<String>> {
     let job = &session.job.clone();
     let directory: String = session.task(Task::Fetch(None)).await?;
+    if let Some((log, volume)) = log.zip(job.spec.subject.volume()) {
+        log.stage(session, &volume).await?;
+    }
     if has_cluster {
         RecoveredStore::read(&session.task(Task::State).await?)?;
     } else if contents.has_state {

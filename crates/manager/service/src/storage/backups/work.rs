@@ -200,7 +200,7 @@ impl BackupContext {
     }
 
     /// Runs `work` until the backup is deleted, or saves another object, or uses another repository.
-    async fn unless_replaced<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
+    pub(super) async fn unless_replaced<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
         tokio::select! {
             biased;
             () = self.cluster().wait_for(|cached| (!self.is_current(&cached.state)).then_some(())) => Err(replaced()),

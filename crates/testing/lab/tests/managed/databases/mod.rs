@@ -2,6 +2,7 @@
 
 pub mod clients;
 mod extensions;
+pub mod point_in_time;
 pub mod promotion;
 pub mod settings;
 pub mod trash;

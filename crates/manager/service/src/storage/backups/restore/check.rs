@@ -16,6 +16,10 @@ pub fn options(subject: &Subject, asked: &BackupRestore) -> Result<()> {
     let is_workload = is_job || matches!(subject, Subject::Container(_));
     let rules = [
         (asked.to.is_some() && !has_path, "--to needs --path"),
+        (
+            asked.at.is_some() && (has_path || !matches!(subject, Subject::Db(_))),
+            "--at and --before-deployment apply to a whole database",
+        ),
         (has_path && asked.name.is_some(), "--as does not apply to --path: give the file another path with --to"),
         (asked.keep_volumes && (has_path || !is_workload), "--keep-volumes applies to a whole container or job"),
         (

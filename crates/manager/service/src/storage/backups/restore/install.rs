@@ -11,13 +11,14 @@ use super::{
 use crate::storage::{
     backups::{
         BackupContext, instance,
+        replay::Replay,
         session::Session,
         work::{VolumeOnServer, Work},
     },
     database_volumes,
 };
 use api::{
-    Result,
+    Result, Timestamp,
     backup::{Point, contents, session::Order},
     trash::DefinitionKey,
 };
@@ -29,6 +30,8 @@ pub struct Installer<'a> {
     pub job: &'a BackupContext,
     pub ctx: &'a Context<Work>,
     pub point: &'a Point,
+    /// The second up to which a database's log is replayed.
+    pub at: Option<Timestamp>,
     /// The part of the restore that is not yet installed.
     pub rest: WorkloadRestore,
 }
@@ -52,6 +55,9 @@ impl Installer<'_> {
             let items: Vec<_> = volumes.keys().map(|name| contents::volume(name)).chain(files).collect();
             if !items.is_empty() {
                 fetch(&mut session, snapshot_of(self.point, origin)?, items).await?;
+            }
+            if let Some((at, volume)) = self.at.zip(volumes.keys().next()) {
+                Replay { point: self.point, at }.stage(&mut session, volume).await?;
             }
             sessions.push(session);
         }

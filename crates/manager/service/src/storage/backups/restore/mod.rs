@@ -6,6 +6,7 @@ mod files;
 mod images;
 mod install;
 mod metadata;
+mod moment;
 mod procedure;
 mod records;
 mod source;
@@ -17,7 +18,7 @@ pub use procedure::RestoreRun;
 
 use super::BackupContext;
 use api::{
-    Error, Name, Result,
+    Error, Name, Result, Timestamp,
     backup::{BackupRestore, Point, Subject},
     object::ObjectRef,
     project::ProjectId,
@@ -25,6 +26,7 @@ use api::{
 };
 use files::FileRestore;
 use metadata::SavedMetadata;
+use moment::NewInstance;
 use plan::backup::{advice::Advice, job::VolumeRestore};
 use records::RecordRestore;
 use serde::{Deserialize, Serialize};
@@ -42,6 +44,12 @@ pub struct Restore {
     /// Later restores then need no `--point`.
     #[serde(default)]
     settles: bool,
+    /// The second up to which a database's log is replayed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    at: Option<Timestamp>,
+    /// The instance that replays that log, if the restore creates it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    instance: Option<NewInstance>,
 }
 
 /// The stored form of a [`VolumeRestore`].
@@ -85,10 +93,16 @@ impl Restore {
             Subject::Config(name) | Subject::Secret(name) => Scope::record(job, &source, name, asked)?,
             _ => Scope::Workload(Box::new(WorkloadRestore::plan(job, &source, target, asked)?)),
         };
-        let warnings = plan::backup::omitted::truncate(scope.warnings(job, &source, asked));
+        let (mut warnings, mut instance) = (plan::backup::omitted::truncate(scope.warnings(job, &source, asked)), None);
+        if let (Scope::Workload(restore), Some(_)) = (&scope, source.at)
+            && let Some(Delivery { server, .. }) = restore.deliveries.first()
+        {
+            instance = NewInstance::plan(job, &restore.target, server)?;
+            warnings.extend(moment::next_step(&job.cluster_state(), &restore.target, server).filter(|_| instance.is_none()));
+        }
         let is_in_place = asked.name.as_ref().is_none_or(|name| name.as_str() == subject.name());
         let is_whole = *subject == job.spec.subject && asked.path.is_none() && !asked.keep_volumes;
-        Ok(Self { point: source.point, scope, warnings, settles: is_in_place && is_whole })
+        Ok(Self { point: source.point, scope, warnings, settles: is_in_place && is_whole, at: source.at, instance })
     }
 
     /// Describes what is restored, to which server, and from which restore point.
@@ -98,7 +112,8 @@ impl Restore {
             Scope::Record(restore) => restore.summary(),
             Scope::Files(restore) => restore.summary(),
         };
-        format!("{what} from {} of {}", self.point.id, self.point.time)
+        let log = self.at.map(|at| format!(" and its log up to {at}")).unwrap_or_default();
+        format!("{what} from {} of {}{log}", self.point.id, self.point.time)
     }
 
     /// Returns warnings about data that the restore point lacks and about objects that are left unchanged.

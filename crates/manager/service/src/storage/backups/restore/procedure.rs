@@ -35,7 +35,7 @@ pub enum Step {
     Download,
     /// Writes the configs, secrets, volumes or files.
     Install,
-    /// Creates the container or job.
+    /// Creates the container, job or database.
     Create,
     /// Removes the scratch directories, and records the outcome in the backup's status.
     Finish,
@@ -65,6 +65,7 @@ impl RestoreRun {
             Scope::Workload(workload) if workload.template().is_some() => {
                 &[Step::Images, Step::Download, Step::Install, Step::Create]
             }
+            Scope::Workload(_) if restore.instance.is_some() => &[Step::Download, Step::Install, Step::Create],
             Scope::Workload(_) => &[Step::Download, Step::Install],
             Scope::Record(_) | Scope::Files(_) => &[Step::Install],
         };
@@ -148,12 +149,15 @@ impl Restore {
         let done = ctx.data()?.restored;
         match &self.scope {
             Scope::Workload(workload) => {
-                let installer = Installer { job, ctx, point: &self.point, rest: workload.remaining(&done) };
+                let installer = Installer { job, ctx, point: &self.point, at: self.at, rest: workload.remaining(&done) };
                 match step {
                     Step::Images => installer.restore_images().await,
                     Step::Download => installer.download(sessions).await,
                     Step::Install => installer.install(sessions).await,
-                    Step::Create => installer.create(sessions).await,
+                    Step::Create => match &self.instance {
+                        Some(instance) => instance.create(job, ctx).await,
+                        None => installer.create(sessions).await,
+                    },
                     Step::Queue | Step::Finish => Ok(()),
                 }
             }

@@ -1,8 +1,9 @@
 //! Reads the contents of a restore point.
 
+use super::moment;
 use crate::storage::backups::{BackupContext, definitions::Definitions, session::Session};
 use api::{
-    Error, Name, Result,
+    Error, Name, Result, Timestamp,
     backup::{
         BackupRestore, Point, ResticSnapshot, Subject,
         contents::{Contents, STATE, Workload},
@@ -20,6 +21,8 @@ use plan::backup::{
 /// A restore point and the object to restore from it.
 pub struct Source {
     pub point: Point,
+    /// The second up to which a database's log is replayed.
+    pub at: Option<Timestamp>,
     pub subject: Subject,
     /// The contents of each server's restic snapshot. With `--from`, only those of the server that it names.
     pub parts: ServerContents,
@@ -34,8 +37,15 @@ pub struct Source {
 impl Source {
     pub async fn read(job: &BackupContext, subject: &Subject, asked: &BackupRestore) -> Result<Self> {
         let mut session = Session::open(job, &asked.server.clone().unwrap_or_else(|| job.reader_server())).await?;
+        let wanted = match asked.at {
+            Some(named) => Some(moment::resolve(job, named).await?),
+            None => None,
+        };
         let snapshots = session.list().await?;
-        let (point, warning) = choose_point(job, asked, &snapshots)?;
+        let (point, at, warning) = match wanted {
+            Some(at) => moment::choose(job, &snapshots, at, asked.point.as_deref()).map(|(point, at)| (point, Some(at), None))?,
+            None => choose_point(job, asked, &snapshots).map(|(point, warning)| (point, None, warning))?,
+        };
         let (mut parts, mut definitions) = (ServerContents::new(), Definitions::default());
         for (server, snapshot) in &point.parts {
             let is_wanted = asked.from.as_ref().is_none_or(|from| from == server);
@@ -51,7 +61,7 @@ impl Source {
             parts.extend(is_wanted.then(|| (server.clone(), contents)));
         }
         session.close().await;
-        Ok(Self { point, subject: subject.clone(), parts, definitions, snapshots, warning })
+        Ok(Self { point, at, subject: subject.clone(), parts, definitions, snapshots, warning })
     }
 
     /// Returns the error for an object to restore that is not in the restore point.

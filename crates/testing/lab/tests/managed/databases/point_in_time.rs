@@ -1,0 +1,163 @@
+//! Tests of continuous backups, with both engines and Debian's restic.
+
+use crate::{Login, TIMEOUT, assert_rejected, cluster, databases::is_replica_ready, file, ok, words};
+use api::backup::{BackupView, Status};
+use lab::{Lab, OUTSIDE, eventually};
+use std::fs;
+
+const ROWS: &str = "SELECT n FROM t ORDER BY n";
+/// An empty repository whose key is cheap to derive.
+const EMPTY_REPOSITORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/storage/backup/repository");
+
+fn login(engine: &str) -> Login<'_> {
+    Login { engine, instance: "db", user: "ann", password: "secret", database: "shop" }
+}
+
+/// Adds the backup `db`, with a copy of the repository `from`.
+fn add_backup(lab: &Lab, from: &str, flag: &str) {
+    let (repository, passphrase) = (file(lab, "repository"), file(lab, "passphrase"));
+    fs::write(&passphrase, "correct horse battery").unwrap();
+    lab.exec_on(OUTSIDE, &["cp", "-r", from, &repository]).run().assert_code(0);
+    ok(lab, &format!("backup add db/db --to {repository} --passphrase-file {passphrase} {flag}"));
+}
+
+fn status(lab: &Lab) -> Status {
+    let all: Vec<BackupView> = serde_json::from_str(&lab.roost(&words("backup list -o json")).stdout).unwrap();
+    all.into_iter().next().unwrap().status
+}
+
+/// Waits for the next second, and returns its Unix time. Everything so far was before it, and everything from now on is not.
+fn next_second() -> u64 {
+    let next = base::env::now_millis() / 1000 + 1;
+    eventually(TIMEOUT, "the next second starts", || base::env::now_millis() >= next * 1000);
+    next
+}
+
+/// Commits a row, and returns the second after it.
+fn insert(lab: &Lab, ann: Login<'_>, row: u32) -> u64 {
+    ann.query(lab, "s1", &format!("INSERT INTO t VALUES ({row})"));
+    next_second()
+}
+
+/// Restores the database as a new instance, and returns that instance's rows.
+fn rows_at(lab: &Lab, ann: Login<'_>, at: u64) -> String {
+    let instance = format!("db-{at}");
+    ok(lab, &format!("backup restore db --at {at} --as {instance} --server s1"));
+    let rows = Login { instance: &instance, ..ann }.query(lab, "s1", ROWS);
+    ok(lab, &format!("deldb {instance}"));
+    rows.replace('\n', " ")
+}
+
+fn wait_until_saved(lab: &Lab, second: u64) {
+    eventually(TIMEOUT, "the log is saved", || status(lab).log.is_some_and(|log| log.until.0 >= second * 1000));
+}
+
+#[test]
+#[ignore = "long: restores PostgreSQL several times, across a promotion and on a second cluster"]
+fn postgresql_is_restored_to_the_second() {
+    check_restores("postgresql", "postgresql");
+}
+
+#[test]
+#[ignore = "long: restores MariaDB several times, across a promotion and on a second cluster"]
+fn mariadb_is_restored_to_the_second() {
+    check_restores("mariadb", "mysql");
+}
+
+fn check_restores(app: &str, engine: &str) {
+    let (lab, ann) = (&cluster(2, &[app]), login(engine));
+    ok(lab, &format!("adddb {engine} s2 ann shop -n db -p secret --replica s1"));
+    eventually(TIMEOUT, "the replica is ready", || is_replica_ready(lab));
+    ann.query(lab, "s1", "CREATE TABLE t (n INT PRIMARY KEY)");
+    let too_early = insert(lab, ann, 1) - 1;
+    add_backup(lab, EMPTY_REPOSITORY, "--continuous");
+    let first = status(lab);
+    assert!(first.proof.unwrap().summary.unwrap().contains("with the log up to"));
+    let [two, three] = [2, 3].map(|row| insert(lab, ann, row));
+    assert_eq!(rows_at(lab, ann, two), "1 2");
+    assert!(ok(lab, "backup show db").stdout.contains("restores any second from"));
+    assert_rejected(
+        lab,
+        &[
+            (&format!("backup restore db --at {too_early} --as old"), 3, "does not cover"),
+            (&format!("backup restore db --at {} --as old", three + 3600), 3, "it can restore"),
+            ("backup restore db --before-deployment --as old", 3, "belongs to no stack"),
+            ("backup restore db --at latest --replace", 4, "remove the replica first"),
+        ],
+    );
+
+    let four = insert(lab, ann, 4);
+    promote(lab, ann);
+    let five = insert(lab, ann, 5);
+    ann.query(lab, "s1", "DELETE FROM t");
+    assert_eq!([three, four, five].map(|at| rows_at(lab, ann, at)), ["1 2 3", "1 2 3 4", "1 2 3 4 5"]);
+    assert_eq!(status(lab).saved, first.saved, "the log alone has crossed the promotion");
+
+    check_replace(lab, ann, five);
+    let seven = insert(lab, ann, 7);
+    wait_until_saved(lab, seven);
+    assert!(base::env::now_millis() / 1000 <= seven + 60, "the loss of the cluster loses at most a minute");
+    ok(lab, "backup set db --pause");
+    check_new_cluster(&cluster(1, &[app]), ann, &file(lab, "repository"), four);
+}
+
+/// Cuts the primary's power once the replica has four rows, and promotes the replica.
+fn promote(lab: &Lab, ann: Login<'_>) {
+    let replica = Login { instance: "db-replica", ..ann };
+    eventually(TIMEOUT, "the replica follows", || replica.client(lab, "s1", ROWS).run().text().ends_with('4'));
+    lab.sandbox(&["kill", "s2"]).run().assert_code(0);
+    eventually(TIMEOUT, "s2 is lost", || lab.container("db").is_server_lost());
+    ok(lab, "db promote db");
+}
+
+/// Replaces the database with its state at `five`. The log then has a gap, and gets a new restore point.
+fn check_replace(lab: &Lab, ann: Login<'_>, five: u64) {
+    let before = status(lab).saved;
+    ok(lab, "db stop db");
+    ok(lab, &format!("backup restore db --at {five} --replace"));
+    ok(lab, "db start db");
+    assert_eq!(ann.query(lab, "s1", ROWS), "1\n2\n3\n4\n5");
+    eventually(TIMEOUT * 2, "a new restore point is proven", || {
+        let now = status(lab);
+        now.saved > before && now.proven > now.saved
+    });
+}
+
+fn check_new_cluster(lab: &Lab, ann: Login<'_>, repository: &str, four: u64) {
+    add_backup(lab, repository, "--paused");
+    assert!(ok(lab, "backup show db").stdout.contains("restores any second from"));
+    ok(lab, "backup restore db --at latest");
+    ok(lab, &format!("adddb {} s1 ann shop -n db -p secret", ann.engine));
+    assert_eq!(ann.query(lab, "s1", ROWS), "1\n2\n3\n4\n5\n7");
+    assert_eq!(rows_at(lab, ann, four), "1 2 3 4");
+}
+
+#[test]
+#[ignore = "long: waits for the alert about a missing repository, and for a new restore point"]
+fn a_missing_repository_raises_an_alert_and_costs_only_the_log() {
+    let (lab, ann) = (&cluster(1, &["postgresql"]), login("postgresql"));
+    let admin = |sql: &str| lab.command(&words("db shell db")).stdin(sql).run().assert_code(0).stdout;
+    ok(lab, "alert settings --fire-after 0s");
+    ok(lab, "adddb postgresql s1 ann shop -n db -p secret");
+    ok(lab, "db set db wal_keep_size=32MB min_wal_size=32MB max_wal_size=32MB");
+    ann.query(lab, "s1", "CREATE TABLE t (n INT)");
+    add_backup(lab, EMPTY_REPOSITORY, "--continuous");
+    let (before, repository, away) = (status(lab).saved, file(lab, "repository"), file(lab, "away"));
+
+    fs::rename(&repository, &away).unwrap();
+    // Each round ends one segment of 16 MB.
+    admin(&"SELECT pg_logical_emit_message(true, 'test', ''); SELECT pg_switch_wal(); CHECKPOINT;\n".repeat(20));
+    eventually(TIMEOUT * 2, "an alert fires", || lab.roost(&words("alert list")).stdout.contains("backup db failed"));
+    assert!(lab.fails(&words("backup list"), 1).stdout.contains("log-failed"));
+    assert!(admin("SELECT 'is small' FROM pg_ls_waldir() HAVING sum(size) < 128 << 20").contains("is small"));
+    let lost = insert(lab, ann, 1);
+
+    fs::rename(&away, &repository).unwrap();
+    eventually(TIMEOUT * 2, "a new restore point is proven", || {
+        let now = status(lab);
+        now.saved > before && now.proven > now.saved && now.failure().is_none()
+    });
+    assert!(ok(lab, "events").stdout.contains("the log has a gap"));
+    assert_rejected(lab, &[(&format!("backup restore db --at {lost} --as old"), 3, "does not cover")]);
+    assert_eq!(rows_at(lab, ann, insert(lab, ann, 2)), "1 2");
+}
