@@ -80,6 +80,11 @@ pub fn fill(repository: &str) -> Result<()> {
     with_repository(repository, |own| own.is_full = true)
 }
 
+/// Undoes [`fill`].
+pub fn make_room(repository: &str) -> Result<()> {
+    with_repository(repository, |own| own.is_full = false)
+}
+
 /// Leaves a lock in a repository, as restic does when the machine `hostname` loses power.
 pub fn lock(repository: &str, hostname: &str) -> Result<()> {
     with_repository(repository, |own| own.locks.push(RepositoryLock { id: hostname.to_owned(), hostname: hostname.to_owned() }))
@@ -172,7 +177,8 @@ impl Worker {
             Task::State => serde_json::from_slice(&fs::read(self.data.join(STATE)).map_err(failed)?).map_err(failed),
             Task::Install { item, to, .. } => replace_tree(&self.data.join(item), &to).map_err(failed).and_then(encode),
             Task::Forget(ids) => with_repository(&self.repository, |own| own.forget(&ids))?.and_then(encode),
-            Task::MakeRoom(ids) | Task::Drop(ids) => with_repository(&self.repository, |own| own.delete(&ids)).and_then(encode),
+            Task::MakeRoom(ids) => with_repository(&self.repository, |own| own.delete(&ids)).and_then(encode),
+            Task::Drop(ids) => with_repository(&self.repository, |own| own.forget(&ids))?.and_then(encode),
             Task::Merge { .. } => Err(Error::usage("the simulation does not restore single files")),
         }
     }

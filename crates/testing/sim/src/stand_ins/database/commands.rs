@@ -42,6 +42,8 @@ impl Instance {
                 output.write_all(self.run_failover(arguments)?.as_bytes()).await
             }
             ["is_level"] => self.check_level(input),
+            ["keep_log"] => Ok(()),
+            ["export_log", nonce, cursor] => output.write_all(&self.export_log(nonce, cursor)?).await,
             ["upgrade_state"] => output.write_all(self.upgrade_state()?.as_bytes()).await,
             ["dump", _] if self.volume.join(super::LOCKED_FILE).exists() => std::future::pending().await,
             ["dump", _] => {

@@ -5,6 +5,7 @@
 
 mod commands;
 mod failover;
+mod log;
 mod runtime;
 mod settings;
 mod upgrade;
@@ -218,6 +219,7 @@ impl Instance {
 
     fn start_primary(&self) -> io::Result<()> {
         self.follow_upgrade()?;
+        self.replay_pending()?;
         // What a promoted replica has received but not applied is lost.
         for file in [self.volume.join(TERM_FILE), self.file(RECEIVED_FILE), self.file(POSITION_FILE)] {
             fs::remove_file(file).ok();

@@ -5,6 +5,7 @@ mod changes;
 mod dumps;
 mod failover;
 pub mod fixtures;
+mod point_in_time;
 mod promotion;
 mod restore_advice;
 mod restores;
