@@ -34,11 +34,21 @@ export_log() {
     continues=false
     if [ -n "${2:-}" ] && find_log_start "$2"; then
         copy_log
+        echo "$2" > "$out/previous"
         continues=true
     fi
     cursor=$(log_cursor)
     echo "$cursor" > "$out/cursor"
     echo "{\"cursor\": \"$cursor\", \"until\": ${until}000, \"continues\": $continues, \"size\": $(($(du -sk "$out" | cut -f 1) << 10))}"
+}
+
+# Fails unless each shipment continues the one before it. MariaDB would not notice a gap.
+check_shipments() {
+    reached=
+    for shipment in "$shipments"/[0-9]*; do
+        [ -z "$reached" ] || [ "$(cat "$shipment/previous")" = "$reached" ] || give_up "the log has a gap before part ${shipment##*/}"
+        reached=$(cat "$shipment/cursor")
+    done
 }
 
 # Replays the log that a restore has left in replay/SECONDS, up to that Unix time. It can be interrupted anywhere.
@@ -51,7 +61,7 @@ replay_pending() {
         replaying=$volume/replaying
         owned_directory "$engine_user" "$replaying"
         # In a condition, the function would continue after a failure.
-        (use_admin_session; replay_log) &
+        (use_admin_session; check_shipments; replay_log) &
         wait $! || give_up "the log cannot be replayed up to $moment UTC: restore the database again, with another --at or --point"
         mv "$shipments" "$replaying/done"
         sync -f "$volume"

@@ -8,7 +8,7 @@ log_files() { sed 's#.*/##' "$data/changes.index"; }
 # events FILE OFFSET: prints the offset and the end of each event, and the GTID of those that start a transaction.
 events() {
     sql --quick -e "SHOW BINLOG EVENTS IN '$1' FROM $2" |
-        awk -F '\t' '{ print $2, $5, ($3 == "Gtid" && match($6, /[0-9]+-[0-9]+-[0-9]+( cid=[0-9]+)?( (START|COMMIT|ROLLBACK) ALTER.*)?$/) ? substr($6, RSTART) : "") }'
+        awk -F '\t' '{ print $2, $5, ($3 == "Gtid" && match($6, /GTID [-0-9]+/) ? substr($6, RSTART + 5, RLENGTH - 5) : "") }'
 }
 
 find_log_end() {
@@ -71,6 +71,10 @@ replay_log() {
     start_private "$settings/starting" /etc/roost "$replaying" --event-scheduler=OFF --rpl-semi-sync-master-enabled=0 \
         --max-allowed-packet=1G || give_up "$(server_errors)"
     applied=$(private_sql -e 'SELECT @@gtid_binlog_pos')
+    for first in "$shipments"/[0-9]*; do break; done
+    before=$(cat "$first/previous" 2> /dev/null || cat "$first/cursor")
+    [ "$(private_sql -e "SELECT '${before##*-}' <= CAST('${applied##*-}' AS UNSIGNED)")" = 1 ] ||
+        give_up "the log starts after transaction ${before##*:}, and the restore point ends with $applied"
     TZ=UTC mariadb-binlog --no-defaults --skip-gtid-strict-mode ${applied:+"--start-position=$applied"} --stop-datetime="$moment" "$@" |
         private_sql > /dev/null
     stop_private
