@@ -36,6 +36,8 @@ use tokio::time::{sleep, sleep_until, timeout};
 
 /// The time between the starts of two shipments. With the time that one takes, it is what the loss of the cluster loses.
 const INTERVAL: Duration = Duration::from_secs(30);
+/// The pause after a shipment has failed, or the database was not ready.
+const RETRY_DELAY: Duration = Duration::from_secs(10);
 /// A failure is reported once the saved log is this far behind. A promotion or restart interrupts it for less.
 const LAG_MAX: Span = Span::seconds(60);
 /// The longest time for one shipment, which may have all the log of an outage.
@@ -103,8 +105,8 @@ impl Backups {
         loop {
             let Some(job) = self.find(&self.cluster.state(), &name).ok().filter(|job| job.spec.ships_log()) else { return name };
             let next = base::env::timer() + INTERVAL;
-            Box::pin(job.ship_in_turn()).await;
-            sleep_until(next).await;
+            let is_saved = Box::pin(job.ship_in_turn()).await;
+            sleep_until(if is_saved { next } else { base::env::timer() + RETRY_DELAY }).await;
         }
     }
 }
@@ -122,12 +124,13 @@ impl BackupContext {
         }
     }
 
-    /// Ships the log and records a failure. A database that is down has no commits to save, and an alert of its own.
-    async fn ship_in_turn(&self) {
+    /// Ships the log, and returns whether it is saved. A failure is recorded, except that of a database which is down: it has no
+    /// commits to save, and an alert of its own.
+    async fn ship_in_turn(&self) -> bool {
         let slot = self.backups.slots.of(&self.name);
         let mut slot = slot.lock().await;
-        let (open, Subject::Db(db)) = (slot.take(), &self.spec.subject) else { return };
-        let Some(primary) = ready_placement(&self.cluster_state(), db) else { return };
+        let (open, Subject::Db(db)) = (slot.take(), &self.spec.subject) else { return false };
+        let Some(primary) = ready_placement(&self.cluster_state(), db) else { return false };
         let watchdog = async {
             sleep(LAG_MAX.duration()).await;
             self.record_log_failure(Error::failed("the repository is slow, or is being checked or pruned")).await;
@@ -143,6 +146,7 @@ impl BackupContext {
             Ok(open) => *slot = Some(open),
             Err(error) => self.record_log_failure(error).await,
         }
+        slot.is_some()
     }
 
     async fn ship(&self, db: &Name, primary: &Placement, open: Option<OpenBatch>) -> Result<OpenBatch> {
