@@ -41,14 +41,6 @@ fn without(state: &ClusterState, workloads: &BTreeSet<Owner<'_>>) -> ClusterStat
 
 fn database(rehearsal: &Rehearsal<'_>, name: &Name, db: &Db) -> Option<Effect> {
     let (kind, server) = (Kind::Db.as_str(), rehearsal.server);
-    if db.failover == api::resource::db::Failover::Strict && (db.server == *server || db.replica.as_ref() == Some(server)) {
-        let effect = Effect::outage(kind, name, "its writes wait until it has a primary and a replica again");
-        return Some(effect.fix(format!("to commit without a replica: roost db set {name} --failover auto")));
-    }
-    if db.failover.is_automatic() && db.replica.as_ref() == Some(server) && rehearsal.loses_manager() {
-        let effect = Effect::outage(kind, name, "its primary stops, because it reaches neither its replica nor a manager");
-        return Some(effect.fix("run three managers, or keep the replica on another server than the manager's"));
-    }
     if db.server != *server {
         if db.replica.as_ref() != Some(server) {
             return None;
@@ -69,9 +61,6 @@ fn database(rehearsal: &Rehearsal<'_>, name: &Name, db: &Db) -> Option<Effect> {
         Some(replica) if rehearsal.loses_manager() => {
             Effect::outage(kind, name, format!("its primary is lost, and only the manager can promote the replica on {replica}"))
                 .fix("keep the primary on another server than the manager's")
-        }
-        Some(replica) if crate::db_failover::is_synchronous(state, db) => {
-            Effect::degraded(kind, name, format!("its replica on {replica} takes over within seconds"))
         }
         Some(replica) => Effect::outage(kind, name, format!("it is down until its replica on {replica} is promoted"))
             .fix(format!("after the loss: roost db promote {name}")),
