@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 /// Returns the server whose replica takes over from a database's primary, which is lost in this state.
 fn successor<'a>(state: &'a ClusterState, name: &Name, db: &Db) -> Option<&'a Name> {
-    crate::resource::db::promotable_replica(state, name).filter(|_| db.failover.is_automatic() && !db.stopped)
+    crate::resource::db::promotable_replica(state, name).filter(|_| crate::db_failover::is_synchronous(state, db) && !db.stopped)
 }
 
 /// Promotes the replicas that take over from the primaries on a lost server. Returns each database with its new server.

@@ -146,6 +146,10 @@ fn an_automatic_fail_over_keeps_a_database_and_its_clients_in_service() {
             json!({"engine": "postgresql", "server": "s2", "image": {"name": "pg"}, "replication": {}, "clients": ["web"]});
         (db["replica"], db["failover"]) = (json!(replica), json!(failover));
         put(&mut world, "db", "db", db).unwrap();
+        let (record, db) = crate::db_failover::automatic(&world.state).next().unwrap();
+        let spec = crate::db_failover::with_state(&world.state, db, api::resource::db::StandbyState::Synchronous).into();
+        let record = api::resource::Record { spec, ..record.clone() };
+        world.state.records.insert(std::sync::Arc::new(record));
         world
     };
     let report = drill(&with_replica("s3", "auto"), "s2");

@@ -11,7 +11,10 @@ use api::{
     ClusterState, Error, Name, Result, Timestamp,
     backup::{Point, ResticSnapshot, Subject, log::Moment},
     object::{ObjectKind, ObjectRef},
-    resource::{Db, Kind, Record, Spec, db::DbTls},
+    resource::{
+        Db, Kind, Record, Spec,
+        db::{DbTls, Failover},
+    },
 };
 use operation::Context;
 use plan::backup::{contents::database, log::Archive};
@@ -81,8 +84,8 @@ impl NewInstance {
         let original =
             database(state, &self.original).ok_or_else(|| admit::references::no_resource(state, Kind::Db, &self.original))?;
         let tls = DbTls { mode: original.tls.mode, ..DbTls::default() };
-        let mut db =
-            Db { server: self.server.clone(), replica: None, publish: Vec::new(), stopped: false, tls, ..original.clone() };
+        let alone = Db { replica: None, failover: Failover::Manual, ..original.clone() };
+        let mut db = Db { server: self.server.clone(), publish: Vec::new(), stopped: false, tls, ..alone };
         db.users.values_mut().for_each(|account| account.unseen = false);
         let before = state.records.get(Kind::Db, &self.name).map(AsRef::as_ref);
         records::admit_record(job.cluster(), state, records::next_version(before, &self.name, Spec::from(db), Some(0))?)
