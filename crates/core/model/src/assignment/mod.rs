@@ -348,6 +348,10 @@ pub struct Route {
     /// The method of balancing connections across the targets.
     #[serde(default)]
     pub spread: Spread,
+    /// Whether only one pod at a time may serve the port, as for a database's primary. Connections to any other pod are reset. The
+    /// pod sees the real address of a client of the virtual address, even if both are on one server.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub exclusive: bool,
     /// The ready pods with their weights, ordered by slot (replica number). If the list is empty, connections to the port are
     /// refused.
     #[schemars(with = "Vec<String>")]

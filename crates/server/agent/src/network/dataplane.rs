@@ -56,6 +56,7 @@ pub fn api_route(dataplane: &Dataplane) -> Route {
         port: API_PORT,
         count: 1,
         except: Vec::new(),
+        exclusive: false,
         protocol: Protocol::Tcp,
         address: None,
         vip: Some(api_address(dataplane.range)),
@@ -240,6 +241,7 @@ mod tests {
             vip: None,
             count: 1,
             except: Vec::new(),
+            exclusive: false,
             spread: Default::default(),
             targets: vec!["10.70.1.2:80".parse().unwrap()],
         };

@@ -237,6 +237,7 @@ mod tests {
             vip: None,
             count: 1,
             except: Vec::new(),
+            exclusive: false,
             spread: Default::default(),
             targets: vec!["10.70.1.2:80".parse().unwrap()],
         };

@@ -6,7 +6,7 @@ use crate::{
         projects::{self, ProjectRules},
         rules::{CLEAR_BRIDGE, Ruleset, render_changes, render_whole},
     },
-    kernel::netfilter::Netfilter,
+    kernel::{netfilter::Netfilter, resets},
 };
 use std::{
     io::Write as _,
@@ -126,6 +126,9 @@ impl Table {
             None => {}
         }
         self.netfilter.delete_stale_flows(&wanted.udp_changes(former))?;
+        if wanted.has_new_exclusive_backend(former) {
+            resets::reset(&mut self.netfilter, &|to, translated_to| wanted.is_superseded(to, translated_to));
+        }
         let now = self.netfilter.generation()?;
         let steps = u32::from(text.is_some());
         // If another program's transaction ran in between, it may have changed this table, so the state becomes unknown.

@@ -9,4 +9,6 @@ pub mod netlink;
 pub mod queries;
 pub mod raw_netlink;
 pub mod requests;
+pub mod resets;
+pub mod sockets;
 pub mod sysctl;

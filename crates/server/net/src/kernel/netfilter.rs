@@ -1,5 +1,5 @@
 //! Direct netfilter requests for what `nft` cannot do quickly: detecting that the rules have changed, loading a pod's rules, and
-//! deleting UDP conntrack entries that point to an outdated backend.
+//! deleting conntrack entries that point to an outdated backend.
 
 use crate::{
     error::{Error, Result},
@@ -11,7 +11,7 @@ use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 use std::{
     collections::BTreeMap,
     io,
-    net::{IpAddr, SocketAddrV4},
+    net::{IpAddr, SocketAddr, SocketAddrV4},
 };
 
 // Constants from `linux/netfilter/nfnetlink.h`, `nf_tables.h` and `nfnetlink_conntrack.h`.
@@ -33,7 +33,10 @@ const CTA_FILTER_ORIG_FLAGS: u16 = 1;
 const PROTOCOL: u32 = 1 << 3;
 /// The status bit of a flow that has seen a reply (`IPS_SEEN_REPLY`).
 const IPS_SEEN_REPLY: u32 = 1 << 1;
+const TCP: u8 = 6;
 const UDP: u8 = 17;
+const IPV4: u8 = libc::AF_INET as u8;
+const IPV6: u8 = libc::AF_INET6 as u8;
 /// The maximum number of conntrack entries that are checked for an outdated backend. The rest are left to expire.
 const FLOWS_MAX: usize = 65_536;
 
@@ -96,37 +99,79 @@ impl Netfilter {
 
     fn delete_flows(&mut self, is_stale: &dyn Fn(Flow) -> bool) -> Result<usize> {
         let failed = |e| Error::kernel("delete stale UDP flows", e);
-        // Kernels before 5.8 cannot filter, so fall back to listing all flows.
-        let flows = self.flows(&udp_filter()).or_else(|_| self.flows(&[])).map_err(failed)?;
+        let flows = self.flows(IPV4, UDP).map_err(failed)?;
         let mut count = 0;
         for body in flows.iter().filter(|body| Flow::read(body).is_some_and(is_stale)) {
             let Some((_, own)) = attributes(body).find(|(kind, _)| *kind == CTA_TUPLE_ORIG) else { continue };
-            self.send(CT_DELETE, NLM_F_ACK, &attribute(CTA_TUPLE_ORIG | NESTED, own)).map_err(failed)?;
-            // Ignore the response: the entry may have expired in the meantime.
-            let _ = self.0.receive().map_err(failed)?;
+            self.delete_entry(IPV4, own).map_err(failed)?;
             count += 1;
         }
         Ok(count)
     }
 
-    fn flows(&mut self, filter: &[u8]) -> io::Result<Vec<Vec<u8>>> {
-        self.send(CT_GET, NLM_F_DUMP, filter)?;
-        self.0.receive_dump(FLOWS_MAX)
+    /// Returns the tracked TCP connections. Listing them walks the table of the whole machine, which takes milliseconds.
+    pub fn connections(&mut self) -> io::Result<Vec<Connection>> {
+        let entries = [self.flows(IPV4, TCP)?, self.flows(IPV6, TCP)?];
+        Ok(entries.iter().flatten().filter_map(|body| Connection::read(body)).collect())
+    }
+
+    /// Deletes a connection's entry, so that its next packet is translated by the present rules.
+    pub fn forget(&mut self, connection: &Connection) -> io::Result<()> {
+        self.delete_entry(if connection.to.is_ipv4() { IPV4 } else { IPV6 }, &connection.tuple)
+    }
+
+    fn delete_entry(&mut self, family: u8, tuple: &[u8]) -> io::Result<()> {
+        self.0.send(CT_DELETE, NLM_F_ACK, [family, 0, 0, 0], &attribute(CTA_TUPLE_ORIG | NESTED, tuple))?;
+        // Ignore the response: the entry may have expired in the meantime.
+        self.0.receive().map(drop)
+    }
+
+    /// Lists the entries of a protocol. Kernels before 5.8 cannot filter, and list those of all protocols.
+    fn flows(&mut self, family: u8, protocol: u8) -> io::Result<Vec<Vec<u8>>> {
+        let mut dump = |filter: &[u8]| -> io::Result<Vec<Vec<u8>>> {
+            self.0.send(CT_GET, NLM_F_DUMP, [family, 0, 0, 0], filter)?;
+            self.0.receive_dump(FLOWS_MAX)
+        };
+        dump(&protocol_filter(protocol)).or_else(|_| dump(&[]))
     }
 
     fn send(&mut self, kind: u16, flags: u16, attributes: &[u8]) -> io::Result<()> {
-        self.0.send(kind, flags, [libc::AF_INET as u8, 0, 0, 0], attributes)
+        self.0.send(kind, flags, [IPV4, 0, 0, 0], attributes)
     }
 }
 
 /// The backends of each published UDP port. The key is the virtual address (`None` for a port of the server) and the port.
 pub type UdpTargets = BTreeMap<(Option<std::net::Ipv4Addr>, u16), Vec<SocketAddrV4>>;
 
-/// Builds a conntrack filter for UDP flows: `CTA_TUPLE_PROTO` with `CTA_PROTO_NUM`.
-fn udp_filter() -> Vec<u8> {
-    let protocol = attribute(2 | NESTED, &attribute(1, &[UDP]));
+/// Builds a conntrack filter for one protocol: `CTA_TUPLE_PROTO` with `CTA_PROTO_NUM`.
+fn protocol_filter(number: u8) -> Vec<u8> {
+    let protocol = attribute(2 | NESTED, &attribute(1, &[number]));
     let flags = attribute(CTA_FILTER_ORIG_FLAGS, &PROTOCOL.to_ne_bytes());
     [attribute(CTA_TUPLE_ORIG | NESTED, &protocol), attribute(CTA_FILTER | NESTED, &flags)].concat()
+}
+
+/// The conntrack entry of a TCP connection.
+pub struct Connection {
+    pub client: SocketAddr,
+    /// The destination that the client has asked for.
+    pub to: SocketAddr,
+    /// The destination after NAT.
+    pub translated_to: SocketAddr,
+    /// The encoded original tuple, which identifies the entry.
+    tuple: Vec<u8>,
+}
+
+impl Connection {
+    fn read(body: &[u8]) -> Option<Self> {
+        let find = |wanted: u16| attributes(body).find(|(kind, _)| *kind == wanted).map(|(_, value)| value);
+        let (original, reply) = (find(CTA_TUPLE_ORIG)?, find(CTA_TUPLE_REPLY)?);
+        Some(Self {
+            client: endpoint(original, Side::From, TCP)?,
+            to: endpoint(original, Side::To, TCP)?,
+            translated_to: endpoint(reply, Side::From, TCP)?,
+            tuple: original.to_vec(),
+        })
+    }
 }
 
 /// The conntrack entry of a UDP flow.
@@ -162,23 +207,30 @@ impl Flow {
 }
 
 /// The source or destination of a conntrack tuple. The value is the number of its address attribute (`CTA_IP_V4_SRC` or
-/// `CTA_IP_V4_DST`), and its port attribute is one higher.
+/// `CTA_IP_V4_DST`), its port attribute is one higher, and its IPv6 address attribute two higher.
 #[derive(Clone, Copy)]
 enum Side {
     From = 1,
     To = 2,
 }
 
-/// Returns the address (`CTA_TUPLE_IP`) and port (`CTA_TUPLE_PROTO`) of one side of a tuple, or `None` if the protocol is not
-/// UDP.
+/// Returns one side of a tuple, or `None` unless it is of UDP over IPv4.
 fn tuple_endpoint(tuple: &[u8], side: Side) -> Option<SocketAddrV4> {
+    if let SocketAddr::V4(found) = endpoint(tuple, side, UDP)? { Some(found) } else { None }
+}
+
+/// Returns the address (`CTA_TUPLE_IP`) and port (`CTA_TUPLE_PROTO`) of one side of a tuple, or `None` for another protocol.
+fn endpoint(tuple: &[u8], side: Side, protocol: u8) -> Option<SocketAddr> {
     let find = |outer: u16, inner: u16| {
         let (_, group) = nested(tuple).find(|(kind, _)| *kind == outer)?;
         nested(group).find(|(kind, _)| *kind == inner).map(|(_, value)| value)
     };
-    let address = <[u8; 4]>::try_from(find(1, side as u16)?).ok()?;
+    let address = match find(1, side as u16) {
+        Some(bytes) => IpAddr::from(<[u8; 4]>::try_from(bytes).ok()?),
+        None => IpAddr::from(<[u8; 16]>::try_from(find(1, side as u16 + 2)?).ok()?),
+    };
     let port = <[u8; 2]>::try_from(find(2, side as u16 + 1)?).ok()?;
-    (find(2, 1)? == [UDP]).then(|| SocketAddrV4::new(address.into(), u16::from_be_bytes(port)))
+    (find(2, 1)? == [protocol]).then(|| SocketAddr::new(address, u16::from_be_bytes(port)))
 }
 
 #[cfg(test)]
@@ -202,6 +254,18 @@ mod tests {
             attribute(CTA_STATUS, &status.to_be_bytes()),
         ];
         Flow::read(&[vec![0; SECOND_HEADER], parts.concat()].concat()).unwrap()
+    }
+
+    #[test]
+    fn only_tcp_entries_are_connections() {
+        let read = |protocol| {
+            let original = attribute(CTA_TUPLE_ORIG | NESTED, &tuple("10.88.1.2:4000", "10.88.0.9:5432", protocol));
+            let reply = attribute(CTA_TUPLE_REPLY | NESTED, &tuple("10.88.2.3:5432", "10.88.1.2:4000", protocol));
+            let found = Connection::read(&[vec![0; SECOND_HEADER], original, reply].concat())?;
+            Some(format!("{} {} {}", found.client, found.to, found.translated_to))
+        };
+        assert_eq!(read(TCP).as_deref(), Some("10.88.1.2:4000 10.88.0.9:5432 10.88.2.3:5432"));
+        assert_eq!(read(UDP), None);
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! Redirects a pod's connections from the former addresses of its peers to their present ones, and from Docker's resolver address
-//! to the server's DNS server.
+//! Redirects a pod's connections from the former addresses of its peers to their present ones, from the virtual addresses of
+//! exclusive routes to their backends, and from Docker's resolver address to the server's DNS server.
 //!
 //! The rules are in the pod's own namespace. Packets therefore leave it with their real source and destination, and every firewall
 //! between networks and projects applies to them unchanged.
@@ -9,6 +9,7 @@ use crate::{
     kernel::{
         nat_table::{self, Redirect},
         netfilter::Netfilter,
+        resets,
     },
     pods::namespace,
 };
@@ -42,6 +43,9 @@ pub struct Redirects {
 #[derive(Default, PartialEq, Eq)]
 struct Wanted {
     by_stack: StackRedirects,
+    /// The backend of each exclusive route that has one, by virtual address. The server's own rules would hide the address of a
+    /// client on the backend's bridge.
+    exclusive: BTreeMap<Ipv4Addr, Ipv4Addr>,
     /// The range and the IPv6 subnet of each network on the server.
     networks: Vec<(Ipv4Net, Option<Prefix>)>,
 }
@@ -62,7 +66,9 @@ impl Redirects {
     pub fn apply(&mut self, dataplane: &Dataplane, directory: &Path) -> Vec<Netfilter> {
         let further = dataplane.segments.iter().map(|segment| (segment.range, segment.ipv6));
         let networks = further.chain([(dataplane.range, dataplane.ipv6)]).collect();
-        let wanted = Wanted { by_stack: dataplane.redirects.clone(), networks };
+        let routes = dataplane.routes.iter().filter(|route| route.exclusive);
+        let exclusive = routes.filter_map(|route| Some((route.vip?, *route.targets.first()?.address.ip()))).collect();
+        let wanted = Wanted { by_stack: dataplane.redirects.clone(), exclusive, networks };
         let has_changed = wanted != self.wanted;
         self.wanted = wanted;
         let stale = self.pods.values_mut().filter(|pod| has_changed || pod.error.is_some());
@@ -71,10 +77,10 @@ impl Redirects {
 
     /// Loads the rules of a pod whose links have been set up. A failure does not keep the pod from starting.
     pub fn add(&mut self, link: &PodLink, directory: &Path) -> Option<Netfilter> {
-        if link.stack.is_none() && link.further.is_empty() && !self.pods.contains_key(&link.id) {
-            return None;
-        }
-        let mut pod = Pod { link: link.clone(), loaded: None, error: None };
+        // Such a pod usually has no rules, and its start then need not enter its namespace.
+        let is_plain = link.stack.is_none() && link.further.is_empty();
+        let had_none = self.pods.get(&link.id).is_none_or(|known| known.loaded.as_ref().is_some_and(Vec::is_empty));
+        let mut pod = Pod { link: link.clone(), loaded: (is_plain && had_none).then(Vec::new), error: None };
         let socket = pod.update(&self.wanted, directory);
         self.pods.insert(link.id, pod);
         socket
@@ -97,15 +103,17 @@ impl Pod {
         if self.loaded.as_ref() == Some(&rules) {
             return None;
         }
-        let result = load(&directory.join(self.link.id.to_string()), &rules, self.loaded.as_deref().unwrap_or_default());
+        let former = self.loaded.as_deref().unwrap_or_default();
+        let result = load(&directory.join(self.link.id.to_string()), &rules, former, &wanted.new_backends(former));
         self.error = result.as_ref().err().map(ToString::to_string);
         self.loaded = result.is_ok().then_some(rules);
         result.ok().flatten()
     }
 }
 
-/// Loads rules into the namespace at `path`, and makes its UDP flows follow those that differ from `former`.
-fn load(path: &Path, rules: &[Redirect], former: &[Redirect]) -> Result<Option<Netfilter>> {
+/// Loads rules into the namespace at `path`, and makes its UDP flows follow those that differ from `former`. TCP connections
+/// to an address in `backends` are reset unless they lead to its backend.
+fn load(path: &Path, rules: &[Redirect], former: &[Redirect], backends: &BTreeMap<IpAddr, IpAddr>) -> Result<Option<Netfilter>> {
     let Some(file) = namespace::open(path)? else { return Ok(None) };
     let mut targets: BTreeMap<IpAddr, IpAddr> = BTreeMap::new();
     targets.extend(former.iter().map(|rule| (rule.from, rule.from)).chain(rules.iter().map(|rule| (rule.from, rule.to))));
@@ -119,6 +127,11 @@ fn load(path: &Path, rules: &[Redirect], former: &[Redirect]) -> Result<Option<N
         // Listing flows walks the table of the whole machine, which takes milliseconds.
         if !targets.is_empty() && has_udp_sockets() {
             netfilter.delete_misdirected_flows(&targets)?;
+        }
+        if !backends.is_empty() && resets::may_have_connection(&|address| backends.contains_key(&address)) {
+            resets::reset(&mut netfilter, &|to, translated_to| {
+                backends.get(&to.ip()).is_some_and(|own| *own != translated_to.ip())
+            });
         }
         Ok(Some(netfilter))
     })
@@ -136,6 +149,7 @@ impl Wanted {
     }
 
     /// Returns a pod's rules. Its peers are the services of its stack, and those of other stacks in its additional networks.
+    /// Every pod has the rules of exclusive routes.
     fn rules(&self, link: &PodLink) -> Vec<Redirect> {
         let mut peers = link.stack.as_ref().and_then(|stack| self.by_stack.get(stack)).cloned().unwrap_or_default();
         for (range, _) in link.further.iter().filter_map(|own| self.network_of(own.address)) {
@@ -145,7 +159,21 @@ impl Wanted {
         let resolver =
             Redirect { from: DOCKER_RESOLVER.into(), to: link.gateway.into(), port: Some(DNS_PORT), masquerade: false };
         let mut rules = Vec::from_iter(link.stack.is_some().then_some(resolver));
-        for (from, to) in peers {
+        rules.extend(self.translations(&peers));
+        rules.extend(self.translations(&self.exclusive));
+        rules
+    }
+
+    /// Returns the backends of exclusive routes that the rules `former` do not lead to, by virtual address.
+    fn new_backends(&self, former: &[Redirect]) -> BTreeMap<IpAddr, IpAddr> {
+        let rules = self.translations(&self.exclusive).into_iter();
+        rules.filter(|rule| !former.contains(rule)).map(|rule| (rule.from, rule.to)).collect()
+    }
+
+    /// Returns the rules that lead each address to its target, also over IPv6.
+    fn translations(&self, targets: &BTreeMap<Ipv4Addr, Ipv4Addr>) -> Vec<Redirect> {
+        let mut rules = Vec::new();
+        for (&from, &to) in targets {
             let (old, new) = (self.network_of(from), self.network_of(to));
             let rule = Redirect { from: from.into(), to: to.into(), port: None, masquerade: old != new };
             rules.push(rule);
@@ -154,5 +182,24 @@ impl Wanted {
             }
         }
         rules
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_changed_backend_is_new() {
+        let wanted = |backend: &str| Wanted {
+            exclusive: BTreeMap::from([(Ipv4Addr::new(10, 88, 0, 9), backend.parse().unwrap())]),
+            networks: vec![("10.88.0.0/16".parse().unwrap(), None)],
+            ..Wanted::default()
+        };
+        let (before, after) = (wanted("10.88.1.2"), wanted("10.88.2.2"));
+        let former = before.translations(&before.exclusive);
+        assert_eq!(former, [Redirect { from: [10, 88, 0, 9].into(), to: [10, 88, 1, 2].into(), port: None, masquerade: false }]);
+        assert!(before.new_backends(&former).is_empty());
+        assert_eq!(after.new_backends(&former), BTreeMap::from([(IpAddr::from([10, 88, 0, 9]), IpAddr::from([10, 88, 2, 2]))]));
     }
 }

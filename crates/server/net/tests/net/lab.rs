@@ -248,6 +248,7 @@ pub fn route(protocol: Protocol, port: u16, targets: &[&str]) -> Route {
         vip: None,
         count: 1,
         except: Vec::new(),
+        exclusive: false,
         spread: Default::default(),
         targets: targets.iter().map(|t| t.parse().unwrap()).collect(),
     }

@@ -32,6 +32,7 @@ impl Listener {
             port: ports.first,
             count: ports.count(),
             except: Vec::new(),
+            exclusive: false,
             protocol: ports.protocol,
             address,
             vip,

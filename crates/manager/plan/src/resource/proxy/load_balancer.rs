@@ -110,6 +110,7 @@ fn forward(state: &ClusterState, spec: &Lb, pool: &[Member]) -> Forward {
         vip: None,
         count: 1,
         except: Vec::new(),
+        exclusive: false,
         spread: if spec.mode() == "source" { Spread::Source } else { Spread::Turns },
         targets: pool.iter().filter(|member| !member.vacant).filter_map(|member| forward_target(state, member)).collect(),
     };

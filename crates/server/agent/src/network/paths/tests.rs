@@ -90,6 +90,7 @@ fn route(port: u16, targets: &[Ipv4Addr]) -> Route {
         vip: None,
         count: 1,
         except: Vec::new(),
+        exclusive: false,
         spread: Default::default(),
         targets,
     }

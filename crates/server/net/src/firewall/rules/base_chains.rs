@@ -68,6 +68,9 @@ impl TableConfig {
     /// - Packets from a pod or a build to external hosts.
     /// - Packets to a virtual service's backend outside the cluster, which would otherwise answer the client directly.
     ///
+    /// It also masquerades the server's own connections to the virtual address of an exclusive route. They then have the same
+    /// source as those to the pod's address, which an allow list expects.
+    ///
     /// The chain `forget` clears the packet mark before the tunnel encapsulates a packet. Otherwise the outer packet would be
     /// routed into the tunnel too.
     pub(super) fn egress_chains(&self) -> String {
@@ -82,6 +85,7 @@ impl TableConfig {
     oifname != {links} ip saddr {subnet} ip daddr != {range} ip saddr . ip daddr != @crossed masquerade
     oifname != "{BUILD_PREFIX}*" ip saddr {BUILD_RANGE} masquerade
     oifname != {links} ct status dnat ip daddr . meta l4proto . th dport @outside masquerade
+    oifname {links} ct original ip daddr @exclusive fib saddr type local masquerade
   }}
   chain forget {{
     type filter hook postrouting priority mangle; policy accept;

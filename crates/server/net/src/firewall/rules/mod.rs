@@ -11,6 +11,7 @@ mod base_chains;
 mod between_networks;
 mod bridge;
 mod encrypted_tunnel;
+mod exclusive;
 mod ipv6;
 pub mod lan;
 mod load_balancing;
@@ -94,6 +95,8 @@ pub struct Ruleset {
     routes: Routes,
     /// Published port ranges.
     ranges: Vec<Route>,
+    /// The routes that only one pod at a time may serve.
+    exclusive: Vec<Route>,
     /// The cluster-wide address range and this server's subnet of each additional network.
     segments: BTreeSet<(Ipv4Net, Ipv4Net)>,
     special: segments::SpecialRanges,
@@ -190,6 +193,7 @@ impl Ruleset {
                 })
                 .collect(),
             ranges: dataplane.routes.iter().filter(|route| route.count > 1).cloned().collect(),
+            exclusive: dataplane.routes.iter().filter(|route| route.exclusive).cloned().collect(),
             segments: dataplane
                 .segments
                 .iter()
@@ -272,6 +276,7 @@ fn elements(rules: &Ruleset) -> Vec<(&'static str, BTreeSet<String>)> {
         ("entries", rules.entries.iter().map(|(mac, mark)| format!("{} : {mark:#x}", text(mac))).collect()),
         ("crossed", between_networks::connected_pairs(&rules.crossings)),
         ("outside", outside_backends(rules)),
+        ("exclusive", rules.exclusive.iter().filter_map(|route| route.vip).map(|vip| vip.to_string()).collect()),
     ];
     let further = if rules.fixed.further {
         [segments::elements(rules), between_networks::elements(&rules.crossings), ipv6::elements(rules)].concat()
@@ -371,6 +376,7 @@ fn render_table(fixed: &TableConfig) -> String {
   map entries {{ type ether_addr : mark; }}
   set crossed {{ type ipv4_addr . ipv4_addr; flags interval; }}
   set outside {{ type ipv4_addr . inet_proto . inet_service; }}
+  set exclusive {{ type ipv4_addr; }}
   chain ranges {{ }}
   chain vacant-ranges {{ }}
 {chains}}}

@@ -104,6 +104,7 @@ mod tests {
             port,
             count,
             except: Vec::new(),
+            exclusive: false,
             protocol: Protocol::Udp,
             address: None,
             vip: None,

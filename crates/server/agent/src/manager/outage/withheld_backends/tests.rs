@@ -32,6 +32,7 @@ impl Fixture {
             vip: None,
             count: 1,
             except: Vec::new(),
+            exclusive: false,
             spread: Default::default(),
             targets: servers.iter().map(|server| SocketAddrV4::new(instance(*server), 80).into()).collect(),
         };
