@@ -1,8 +1,8 @@
-//! Allocates the virtual addresses of jobs and virtual services.
+//! Allocates the virtual addresses of jobs, virtual services and databases.
 
 use api::{
-    ClusterState, Error, Result,
-    resource::Vservice,
+    ClusterState, Error, Name, Result,
+    resource::{Kind, Spec, Vservice},
     spec::{PodTemplate, Vip, VipPort, service_account::api_address},
 };
 use ipnet::Ipv4Net;
@@ -29,6 +29,7 @@ pub fn virtual_address(state: &ClusterState, mut vip: Vip, template: &PodTemplat
 pub(crate) fn free_address(state: &ClusterState, asked: Option<Ipv4Addr>) -> Result<Ipv4Addr> {
     let [home, overflow] = vip_subnets(state)?;
     let of_services: BTreeSet<Ipv4Addr> = Vservice::all(&state.records).filter_map(|(_, spec)| spec.address).collect();
+    let of_databases: BTreeSet<Ipv4Addr> = database_addresses(state).collect();
     let taken: BTreeSet<Ipv4Addr> = state.jobs.values().filter_map(|job| job.vip.as_ref()?.address).collect();
     let subnets = state.servers.values().map(|server| server.subnet);
     let subnets = Ipv4Net::aggregate(&subnets.filter(|own| overflow.contains(own) || own.contains(&overflow)).collect());
@@ -50,12 +51,15 @@ pub(crate) fn free_address(state: &ClusterState, asked: Option<Ipv4Addr>) -> Res
         Some(address) if of_services.contains(&address) => {
             return Err(Error::conflict(format!("virtual address {address} is taken by a vservice")));
         }
+        Some(address) if of_databases.contains(&address) => {
+            return Err(Error::conflict(format!("virtual address {address} is taken by a database")));
+        }
         Some(address) => address,
         None => home
             .hosts()
             .chain(overflow.hosts().rev().filter(|address| !is_on_server(address)))
-            .find(|address| !taken.contains(address) && !of_services.contains(address))
-            .ok_or_else(|| exhausted(taken.len() + of_services.len()))?,
+            .find(|address| !taken.contains(address) && !of_services.contains(address) && !of_databases.contains(address))
+            .ok_or_else(|| exhausted(taken.len() + of_services.len() + of_databases.len()))?,
     })
 }
 
@@ -66,11 +70,21 @@ fn exhausted(count: usize) -> Error {
     )
 }
 
-/// Returns the virtual addresses of all jobs and virtual services.
+/// Returns the virtual address of the database with this name, if it has one.
+pub(crate) fn database_address(state: &ClusterState, name: &Name) -> Option<Ipv4Addr> {
+    let Spec::Db(db) = &state.records.get(Kind::Db, name)?.spec else { return None };
+    db.history.address
+}
+
+fn database_addresses(state: &ClusterState) -> impl Iterator<Item = Ipv4Addr> {
+    state.records.of_kind(Kind::Db).filter_map(|record| database_address(state, &record.name))
+}
+
+/// Returns the virtual addresses of all jobs, virtual services and databases.
 pub fn virtual_addresses(state: &ClusterState) -> BTreeSet<Ipv4Addr> {
     let index = state.index();
     let of_jobs = index.claimants().filter_map(|one| state.jobs.get(one.job()?)?.vip.as_ref()?.address);
-    Vservice::all(&state.records).filter_map(|(_, spec)| spec.address).chain(of_jobs).collect()
+    Vservice::all(&state.records).filter_map(|(_, spec)| spec.address).chain(of_jobs).chain(database_addresses(state)).collect()
 }
 
 /// Returns the subnets for virtual addresses: the first subnet of the cluster's range, and the last eighth of that range. Servers

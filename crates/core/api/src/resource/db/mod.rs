@@ -24,7 +24,10 @@ use crate::{
 use ipnet::Ipv4Net;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::Ipv4Addr,
+};
 
 /// The maximum length of a user or database name, which is MySQL's limit for user names.
 const NAME_MAX: usize = 32;
@@ -116,6 +119,9 @@ pub struct History {
     /// The state of the replica, with automatic fail-over.
     #[serde(default, skip_serializing_if = "is_default")]
     pub standby: Standby,
+    /// The virtual address that leads to the primary, with automatic fail-over.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub address: Option<Ipv4Addr>,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {

@@ -2,7 +2,10 @@
 
 use super::{address, routable, stacks::StackNames};
 use crate::{
-    network::subsets::{Group, Subsets},
+    network::{
+        job_vip::database_address,
+        subsets::{Group, Subsets},
+    },
     planner::cluster_view::ClusterView,
     workload::Workload,
 };
@@ -49,7 +52,10 @@ impl InstanceNames {
     pub fn new(view: &ClusterView<'_>, workload: Workload<'_>, slot: u32) -> Option<Self> {
         let placement = routable(view, workload.placements().in_slot(slot))?;
         let template = workload.template_of(placement)?;
-        let (primary, mut aliases) = (address(view.state, template, placement)?, BTreeMap::<Name, Vec<Ipv4Addr>>::new());
+        // A database's virtual address replaces only the address in the default network, which some of its clients are not in.
+        let stable = database_address(view.state, workload.name).filter(|_| workload.job().is_none());
+        let primary = stable.or_else(|| address(view.state, template, placement))?;
+        let mut aliases = BTreeMap::<Name, Vec<Ipv4Addr>>::new();
         let mut add =
             |names: &[Name], address| names.iter().for_each(|name| aliases.entry(name.clone()).or_default().push(address));
         add(&template.naming.aliases, primary);

@@ -1,5 +1,6 @@
 //! Computes each server's routes: its published ports, and the pods that they forward to.
 
+mod databases;
 mod ports;
 mod targets;
 
@@ -19,6 +20,7 @@ use api::{
     plan::{Owner, Placement, Wanted},
     project::ProjectId,
 };
+use databases::DatabaseRoutes;
 use ports::{Port, Ports};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -27,7 +29,7 @@ use std::{
 };
 
 /// Returns every published port of a server with all its targets. A job's ports are on every server, and a standalone container's
-/// only on its own.
+/// only on its own. Those of a database with automatic fail-over are on its replica's server too.
 ///
 /// A port without ready pods is listed without targets, so that connections to it are refused.
 pub fn routes(state: &ClusterState, server: &Name) -> Vec<Route> {
@@ -48,6 +50,7 @@ enum Publisher {
 pub(crate) struct JobRoutes {
     publishers: BTreeMap<Publisher, Ports>,
     vservices: Tracker,
+    databases: BTreeMap<Name, DatabaseRoutes>,
     /// The routes of each group, which are built when the first of its servers needs them.
     built: BTreeMap<Group, OnceLock<Arc<SharedRoutes>>>,
 }
@@ -80,6 +83,9 @@ impl JobRoutes {
                 None => changed.groups.add(self.publishers.remove(&owner).map(|_| Group::ALL)),
             }
         }
+        let databases = databases::all(view);
+        changed.groups.add((databases != self.databases).then_some(Group::ALL));
+        self.databases = databases;
         if self.built.len() != Group::down_to(depth).count() {
             self.built = Group::down_to(depth).map(|group| (group, OnceLock::new())).collect();
         }
@@ -117,19 +123,27 @@ impl JobRoutes {
                 table.insert(*port, listener.route(targets));
             }
         }
+        for (name, DatabaseRoutes { address: route, .. }) in &self.databases {
+            for target in route.targets.iter().filter(|_| !name.project().is_default()) {
+                shared.addresses.entry(name.project()).or_default().insert(*target.address.ip(), true);
+            }
+            table.entry((route.vip, route.ports())).or_insert_with(|| route.clone());
+        }
         SharedRoutes { routes: Arc::new(table.into_values().collect()), ..shared }
     }
 
     /// Returns all routes of a server. `containers` must include its standalone containers that publish ports.
     pub fn on(&self, state: &ClusterState, server: &Name, shared: &SharedRoutes, containers: &BTreeSet<Name>) -> Arc<Vec<Route>> {
         let (view, mut own) = (ClusterView::of_server(state, server), Vec::new());
-        for name in containers {
+        for name in containers.iter().filter(|name| !self.databases.contains_key(*name)) {
             let placements = state.placements_of(Owner::Container(name)).iter();
             let here = placements.filter(|one| one.server == *server && one.wanted == Wanted::Run);
             own.extend(here.flat_map(|placement| targets::container_routes(&view, name, placement)));
         }
         // The kernel also forwards the ports of layer 4 load balancers.
         own.extend(state.forwards.values().filter(|forward| forward.is_on(server)).map(|forward| forward.route.clone()));
+        // These come last, because a database does not claim its ports on the replica's server.
+        own.extend(self.databases.values().flat_map(|database| database.published_on(server)).cloned());
         if own.is_empty() && shared.local.is_empty() {
             return Arc::clone(&shared.routes);
         }

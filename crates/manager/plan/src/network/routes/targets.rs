@@ -96,7 +96,7 @@ fn job_targets(spec: &JobSpec, placement: &Placement) -> Option<Vec<Target>> {
 }
 
 /// Returns a template's published ports, each with the port in the container.
-fn published(template: &PodTemplate) -> impl Iterator<Item = (Listener, u16)> {
+pub(super) fn published(template: &PodTemplate) -> impl Iterator<Item = (Listener, u16)> {
     let (spread, is_local) = (Spread::Turns, template.publish_locally);
     template
         .publish

@@ -10,7 +10,7 @@ mod upgrade;
 pub use upgrade::{advance_upgrade, upgrade_helper};
 
 use super::{Expansion, container_spec, managed_container, part_name};
-use crate::storage::conflicts;
+use crate::{network::job_vip::free_address, storage::conflicts};
 use api::{
     Bytes, ClusterState, Cpu, Error, Name, Result, Span,
     cluster::{
@@ -54,8 +54,9 @@ pub fn admit(state: &ClusterState, record: &Record, mut spec: Db, before: Option
         spec.limits.cpu = spec.limits.cpu.or(cpu.map(|cpu| cpu.max(settings::CPU_MIN)));
         spec.limits.memory = spec.limits.memory.or(memory.map(|memory| memory.max(settings::MEMORY_MIN)));
     }
+    let address = virtual_address(state, &spec, before)?;
     let Some(before) = before else {
-        let history = History { primary: now, replica: now, ..History::default() };
+        let history = History { primary: now, replica: now, address, ..History::default() };
         return Ok(Db { history, upgrades: Default::default(), ..spec });
     };
     if before.settings.get(TABLE_NAME_CASE) != spec.settings.get(TABLE_NAME_CASE) {
@@ -66,7 +67,7 @@ pub fn admit(state: &ClusterState, record: &Record, mut spec: Db, before: Option
     if before.engine != spec.engine {
         return Err(Error::usage(format!("{name} cannot change its engine")));
     }
-    spec.history = before.history;
+    spec.history = History { address, ..before.history };
     failover::note_mode_change(&mut spec, before);
     if before.server != spec.server {
         check_promotion(state, name, before, &spec.server)?;
@@ -76,6 +77,12 @@ pub fn admit(state: &ClusterState, record: &Record, mut spec: Db, before: Option
         spec.history.replica = now;
     }
     upgrade::admit(state, record, spec, before)
+}
+
+/// Returns the virtual address of a database with automatic fail-over: the one that it has, or else a free one.
+fn virtual_address(state: &ClusterState, spec: &Db, before: Option<&Db>) -> Result<Option<Ipv4Addr>> {
+    let kept = before.and_then(|before| before.history.address);
+    spec.failover.is_automatic().then(|| kept.map_or_else(|| free_address(state, None), Ok)).transpose()
 }
 
 /// Checks that the replica can be promoted. It must have a complete copy of the data, and the primary must be stopped or on a

@@ -1,5 +1,6 @@
 //! Tests of user-created networks, the WireGuard mesh and network path checks.
 
+mod database_address;
 pub mod kept_addresses;
 mod mesh;
 mod names_on_demand;

@@ -13,11 +13,12 @@ use std::{collections::BTreeSet, fs, thread::sleep, time::Duration};
 /// How long a fault is held in which nothing may take over. It is three leases.
 const HOLD: Duration = Duration::from_secs(15);
 /// Writes rows from the number `$0` on until the file `$1` exists, and prints each acknowledged one as a [`Commit`]. `$2` is the DNS
-/// server, and `$3` the client's command without its statement.
+/// server, `$3` the client's command without its statement, and `$4` an expression that identifies the engine's container.
 const CLIENT: &str = r#"row=$0
 until [ -e "$1" ]; do
     row=$((row + 1)) address=$(dig +short +time=1 +tries=1 "@$2" db.internal | grep '^[0-9.]*$') began=$(date +%s%3N)
-    [ -n "$address" ] && echo "INSERT INTO t VALUES ($row)" | timeout 5 env $3 -h "$address" && echo "$row $address $began $(date +%s%3N)"
+    [ -n "$address" ] && primary=$(echo "SELECT $4; INSERT INTO t VALUES ($row)" | timeout 5 env $3 -h "$address") &&
+        echo "$row $primary $began $(date +%s%3N)"
     sleep 0.1
 done"#;
 
@@ -49,11 +50,11 @@ const FAULTS: [Fault; 10] = [
     Fault::ReadOnlyDisk,
 ];
 
-/// An acknowledged row, with the primary's address and the times of the request and the answer.
+/// An acknowledged row, with the primary that answered and the times of the request and the answer.
 #[derive(Debug)]
 struct Commit {
     row: String,
-    address: String,
+    primary: String,
     began: u64,
     ended: u64,
 }
@@ -62,15 +63,16 @@ struct Clients(Vec<Background>);
 
 impl Clients {
     fn start(lab: &Lab, engine: &str, round: usize) -> Self {
-        let command = if engine == "mysql" {
-            "MYSQL_PWD=secret mysql -u ann -D shop"
+        // The end of MariaDB's UUIDs is the container's MAC address, or else constant while the server runs.
+        let (command, identity) = if engine == "mysql" {
+            ("MYSQL_PWD=secret mysql --skip-reconnect -N -u ann -D shop", "CONCAT(@@server_id, '-', RIGHT(UUID(), 12))")
         } else {
-            "PGPASSWORD=secret psql -Xqw -v ON_ERROR_STOP=1 -U ann -d shop"
+            ("PGPASSWORD=secret psql -XqAtw -v ON_ERROR_STOP=1 -U ann -d shop", "host(inet_server_addr())")
         };
         let stop = lab.files().join(format!("stop-{round}")).display().to_string();
         let start = |(index, server): (usize, &String)| {
             let (first, resolver) = (((round * 10 + index) * 100_000).to_string(), lab.resolver(server).to_string());
-            lab.exec_on(server, &["sh", "-c", CLIENT, &first, &stop, &resolver, command]).start()
+            lab.exec_on(server, &["sh", "-c", CLIENT, &first, &stop, &resolver, command, identity]).start()
         };
         Self(lab.servers().iter().enumerate().map(start).collect())
     }
@@ -93,8 +95,8 @@ impl Clients {
 
 fn parse(output: &str) -> Vec<Commit> {
     let commit = |line: &str| {
-        let [row, address, began, ended] = words(line)[..] else { return None };
-        Some(Commit { row: row.to_owned(), address: address.to_owned(), began: began.parse().ok()?, ended: ended.parse().ok()? })
+        let [row, primary, began, ended] = words(line)[..] else { return None };
+        Some(Commit { row: row.to_owned(), primary: primary.to_owned(), began: began.parse().ok()?, ended: ended.parse().ok()? })
     };
     output.lines().filter_map(commit).collect()
 }
@@ -149,11 +151,11 @@ fn inject(lab: &Lab, fault: Fault, clients: &Clients) {
 /// Asserts that no primary has acknowledged a row after another one has taken over from it.
 fn assert_one_primary(commits: &[Commit]) {
     let precedes = |one: &str, other: &str| {
-        let of = |address: &str| Vec::from_iter(commits.iter().filter(|commit| commit.address == address));
+        let of = |primary: &str| Vec::from_iter(commits.iter().filter(|commit| commit.primary == primary));
         of(one).iter().map(|commit| commit.ended).min() < of(other).iter().map(|commit| commit.began).max()
     };
-    let addresses = BTreeSet::from_iter(commits.iter().map(|commit| commit.address.as_str()));
-    for (one, other) in addresses.iter().flat_map(|one| addresses.iter().map(move |other| (one, other))) {
+    let primaries = BTreeSet::from_iter(commits.iter().map(|commit| commit.primary.as_str()));
+    for (one, other) in primaries.iter().flat_map(|one| primaries.iter().map(move |other| (one, other))) {
         assert!(one == other || !precedes(one, other) || !precedes(other, one), "{one} and {other} took turns: {commits:?}");
     }
 }

@@ -4,6 +4,7 @@
 //! `ROOST_FAULTS=text` runs only the faults whose names contain the text.
 
 mod failover;
+mod failover_clients;
 mod faults;
 mod shop;
 
