@@ -99,6 +99,22 @@ fn a_release_that_would_not_link_a_kept_file_is_refused() {
 }
 
 #[test]
+fn a_release_without_automatic_failover_is_refused_while_a_database_has_it() {
+    let check = |version: &str, failover: &str| {
+        let spec = serde_json::json!({"engine": "postgresql", "server": "s1", "replica": "s2", "failover": failover});
+        let record = serde_json::json!({"name": "shop", "generation": 1, "created": 0, "changed": 0, "kind": "db", "spec": spec});
+        let (mut state, mut old) = (api::ClusterState::default(), binary("old"));
+        state.records.insert(api::json::from_value::<api::resource::Record>(record).unwrap().into());
+        version.clone_into(&mut old.facts.version);
+        earlier_release::check_objects(&old, &state)
+    };
+    for mode in ["auto", "strict"] {
+        assert!(check("0.2.0", mode).unwrap_err().message.contains(&format!("db shop (failover {mode})")));
+    }
+    assert!(check("0.2.0", "manual").is_ok() && check("0.3.0", "auto").is_ok());
+}
+
+#[test]
 fn a_release_without_extensions_is_refused_while_a_database_lists_one() {
     let mut old = binary("old");
     "0.2.0".clone_into(&mut old.facts.version);

@@ -54,13 +54,18 @@ pub(crate) enum Reason<'r> {
 pub(crate) fn fit<'v>(view: SchedulingContext<'v, '_>, server: usize, slot: &Slot) -> Result<(), Reason<'v>> {
     view.fleet.count_visit();
     let host = &view.fleet.hosts[server];
-    if let Some(closed) = host.unschedulable.filter(|why| *why != Unschedulable::Cordoned || !view.request.rules.global) {
+    let is_exempt = |why: Unschedulable| match why {
+        Unschedulable::Cordoned => view.request.rules.global || view.request.inherits_place,
+        Unschedulable::Draining | Unschedulable::Away => view.request.inherits_place,
+        Unschedulable::Lost | Unschedulable::Unknown | Unschedulable::DiskFailing => false,
+    };
+    if let Some(closed) = host.unschedulable.filter(|why| !is_exempt(*why)) {
         return Err(Reason::Unschedulable(closed));
     }
     check_rules(view, server, slot)?;
     check_network(view, server)?;
     let room = view.request.resources;
-    match host.has_capacity(room) {
+    match view.request.inherits_place || host.has_capacity(room) {
         true => Ok(()),
         false if room.memory > host.memory_free() => Err(Reason::Memory),
         false => Err(Reason::Cpu),

@@ -48,6 +48,8 @@ pub(crate) struct Request<'r> {
     pub standalone: bool,
     /// Whether the instance being replaced stops first. That frees its address, so the server needs no other free address.
     pub stops_first: bool,
+    /// Whether the instance takes the place of another one on its server, so that it needs no capacity and no open server.
+    pub inherits_place: bool,
     /// Whether a policy may select the instance, so that its server must enforce policies.
     pub has_policy: bool,
     /// Whether the template has settings that older agents ignore.

@@ -82,3 +82,28 @@ fn nothing_renews_the_lease_while_the_replica_takes_over() {
         assert_eq!(db_failover::assigned_leases(&world.state, &name("s2"))["db.db"].volume.role, role);
     }
 }
+
+#[test]
+fn a_switch_needs_no_room_for_a_second_container_but_a_larger_limit_does() {
+    let mut world = world("server s1 8G 4\nserver s2 8G 4\nsettle");
+    let spec = json!({
+        "engine": "mysql", "server": "s1", "replica": "s2", "failover": "auto", "image": {"name": "db"},
+        "limits": {"memory": 5_u64 << 30},
+    });
+    put(&mut world, "db", "db", spec).unwrap();
+    let inherits = |world: &World| world.state.containers.values().any(|one| db_failover::inherits_place(&world.state, one));
+    assert!(!inherits(&world));
+    world.now = world.now.after(Span::seconds(1));
+    let (record, before) = db_failover::automatic(&world.state).next().unwrap();
+    let synchronous = db_failover::with_state(&world.state, before, Synchronous);
+    let swapped = db_failover::promoted(&world.state, &synchronous, true, world.now).remove(0);
+    let record = Record { spec: swapped.into(), ..record.clone() };
+    world.state.records.insert(Arc::new(record));
+    run(&mut world, "");
+    let server = |container: &str| world.state.container_plans[container].placement.as_ref().unwrap().server.to_string();
+    assert_eq!([server("db"), server("db-replica")], ["s2", "s1"]);
+    assert!(inherits(&world));
+    let mut larger = api::spec::ContainerSpec::clone(&world.state.containers["db"]);
+    Arc::make_mut(&mut larger.template).containers[0].limits.memory = Some(api::Bytes(9 << 30));
+    assert!(!db_failover::inherits_place(&world.state, &larger));
+}

@@ -173,6 +173,7 @@ fn request<'r>(view: &ClusterView<'_>, spec: &'r ContainerSpec, rules: &'r Place
         has_policy: crate::network::policies::may_select(view.state, &spec.name, &spec.template),
         is_extended: spec.template.is_extended(),
         stops_first: false,
+        inherits_place: crate::resource::db::failover::inherits_place(view.state, spec),
         topology: Default::default(),
     };
     if is_unpinned(spec) {

@@ -10,12 +10,13 @@ use std::{sync::Arc, time::Duration};
 /// How often the shutdown looks for pods whose turn has come.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Begins the shutdown unless it has begun, and returns the number of pods that have yet to stop. From then on, this agent starts
-/// no pod.
+/// Begins the shutdown unless it has begun, and returns the number of pods that have yet to stop or to be replaced by a
+/// database's replica. From then on, this agent starts no pod.
 pub fn begin(ctx: &Arc<AgentContext>) -> usize {
     let mut state = ctx.lock();
-    if let Some(shutdown) = &state.shutdown {
-        return shutdown.remaining();
+    if let State { shutdown: Some(shutdown), assignment, .. } = &mut *state {
+        let switches = assignment.as_ref().map_or(0, |told| shutdown.awaited_switches(told, base::env::timer()));
+        return shutdown.remaining() + switches;
     }
     let running = state.pods.iter().filter(|(_, pod)| is_running(pod));
     let grace = |id, pod: &Pod| state.desired(id).map_or(pod.record.grace, |told| told.standing_grace()).duration();

@@ -3,7 +3,7 @@
 //! A pod stops after the pods that depend on it, and serves them until then. Pods that do not depend on each other stop together.
 
 use crate::pod::desired::workload;
-use model::{InstanceId, assignment::Assignment, collections::CollectMap as _, spec::PodTemplate};
+use model::{InstanceId, assignment::Assignment, collections::CollectMap as _, spec::PodTemplate, volume::Role};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -14,6 +14,8 @@ use tokio::time::Instant;
 /// How long past its drain timeout and grace period a pod is waited for. One that is stuck on a disk, or held by a backup, must not
 /// keep the machine up.
 const SLACK: Duration = Duration::from_secs(30);
+/// How long the server stays up after its last pod, so that the manager can switch a database's primary to its replica.
+const SWITCH_WAIT: Duration = Duration::from_secs(15);
 
 /// For each container and job, the others on this server that it needs.
 type Dependencies<'a> = BTreeMap<&'a str, BTreeSet<&'a str>>;
@@ -26,6 +28,8 @@ pub struct Shutdown {
     pending: BTreeMap<InstanceId, PendingStop>,
     /// The pods whose turn to stop has come.
     due: BTreeSet<InstanceId>,
+    /// The end of the wait for the switches of databases. It is set once all pods have stopped.
+    switch_deadline: Option<Instant>,
 }
 
 struct PendingStop {
@@ -54,7 +58,7 @@ impl Shutdown {
             (*id, PendingStop { dependants, limit: drain + *grace + SLACK, deadline: None })
         };
         let pending = running.iter().map(stop).collect();
-        Self { before: assignment, pending, due: BTreeSet::new() }
+        Self { before: assignment, pending, due: BTreeSet::new(), switch_deadline: None }
     }
 
     /// Forgets the pods that have stopped or run out of time, and returns those whose turn comes now.
@@ -78,6 +82,18 @@ impl Shutdown {
     /// Returns the number of pods that are still waited for.
     pub fn remaining(&self) -> usize {
         self.pending.len()
+    }
+
+    /// Returns the number of primaries whose replica may still take over. The manager asks this server whether the primary has
+    /// stopped, and where its log ends. Without the answers, the replica waits for the lease, and this server needs a fresh copy.
+    pub fn awaited_switches(&mut self, assignment: &Assignment, now: Instant) -> usize {
+        let leases = assignment.database_volumes().filter_map(|name| assignment.database_lease(name));
+        let primaries = leases.filter(|lease| lease.volume.role == Role::Holder && !lease.volume.copies.is_empty());
+        if self.pending.is_empty() && now < *self.switch_deadline.get_or_insert(now + SWITCH_WAIT) {
+            primaries.count()
+        } else {
+            0
+        }
     }
 
     /// Returns an assignment as it is to be stored. The manager removes the stopping pods from names and routes, but a server that

@@ -116,6 +116,9 @@ pub struct History {
     /// The number of times that only the primary was restarted, to move an upgrade to its next phase.
     #[serde(default, skip_serializing_if = "is_default")]
     pub primary_restarts: u32,
+    /// The number of times that only the replica was restarted, to start or undo an upgrade that ends with a switch.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub replica_restarts: u32,
     /// The state of the replica, with automatic fail-over.
     #[serde(default, skip_serializing_if = "is_default")]
     pub standby: Standby,

@@ -156,7 +156,8 @@ pub fn expand(state: &ClusterState, record: &Record, spec: &Db) -> Expansion {
     let name = &record.name;
     let starting = spec.upgrades.active().filter(|upgrade| upgrade.phase == UpgradePhase::Starting);
     let pod = |container: &Name, server: &Name, out: &mut Expansion| {
-        let upgraded = starting.filter(|_| *server == spec.server).map(|upgrade| upgraded_spec(spec, upgrade));
+        let is_first = (*server == spec.server) != upgrade::awaits_switch(spec);
+        let upgraded = starting.filter(|_| is_first).map(|upgrade| upgraded_spec(spec, upgrade));
         let own = upgraded.as_ref().unwrap_or(spec);
         let role = if *server == spec.server { Role::Primary } else { Role::Replica };
         let main = managed_container::template(config_dir(state, record, own, role), container, &own.image, out);
@@ -183,8 +184,8 @@ pub fn expand(state: &ClusterState, record: &Record, spec: &Db) -> Expansion {
     let primary = on(&spec.server, spec.history.primary, primary);
     out.containers.push(ContainerSpec { power, restarts: primary.restarts + spec.history.primary_restarts, ..primary });
     if let (Some(server), Ok(name)) = (&spec.replica, replica_name(name)) {
-        let template = pod(&name, server, &mut out);
-        out.containers.push(ContainerSpec { name, ..on(server, spec.history.replica, template) });
+        let replica = on(server, spec.history.replica, pod(&name, server, &mut out));
+        out.containers.push(ContainerSpec { name, restarts: replica.restarts + spec.history.replica_restarts, ..replica });
     }
     add_upgrade_helper(state, record, spec, &mut out);
     out

@@ -4,15 +4,17 @@
 //! clients. For a major version, the primary then restarts without a network, and the helper converts a copy of its data. The
 //! firewall keeps clients out until the new version is healthy, so a failure in any phase can return to the old data without
 //! losing a write.
+//!
+//! With automatic fail-over, a minor upgrade restarts the replica instead, and ends when that takes over.
 
-use super::{current_report, is_ready, part_name};
+use super::{current_report, is_ready, part_name, replica_name};
 use api::{
     ClusterState, Error, Name, Result, Span, Timestamp,
     cluster::server::Liveness,
     report::Phase,
     resource::{
         Db, Record, Spec,
-        db::{Previous, Upgrade, UpgradeAction, UpgradePhase},
+        db::{Previous, StandbyState, Upgrade, UpgradeAction, UpgradePhase},
     },
 };
 
@@ -23,6 +25,23 @@ const STEP_TIMEOUT: Span = Span::seconds(1_800);
 /// The name of the container that checks the new image and converts the data.
 pub fn upgrade_helper(name: &Name) -> Result<Name> {
     part_name(name, "upgrade")
+}
+
+/// Whether the replica has the image of a running upgrade, and the primary serves with the old one until the replica takes over.
+pub(super) fn awaits_switch(db: &Db) -> bool {
+    let is_minor = db.upgrades.active().is_some_and(|upgrade| upgrade.phase == UpgradePhase::Starting && !upgrade.major);
+    is_minor && db.failover.is_automatic() && db.replica.is_some()
+}
+
+/// Returns the spec with the image and the upgrades that it has once the replica has taken over. The data kept for the rollback of
+/// an earlier upgrade stays on the old primary's server, so that upgrade is forgotten.
+pub(super) fn after_switch(db: &Db) -> Db {
+    let mut next = Db { upgrades: Default::default(), ..db.clone() };
+    if let Some(upgrade) = db.upgrades.active().filter(|_| awaits_switch(db)) {
+        next.image = upgrade.image.clone();
+        next.upgrades.latest = Some(Upgrade { phase: UpgradePhase::Done, message: String::new(), ..upgrade.clone() });
+    }
+    next
 }
 
 /// Starts an upgrade if the image changed, or carries out the requested cancel, rollback or finalise action. Rejects changes that
@@ -107,10 +126,11 @@ fn roll_back(record: &Record, mut spec: Db) -> Result<Db> {
     Ok(spec)
 }
 
-/// Marks the running upgrade as failed. A primary that was already restarted for the upgrade restarts with the old image.
+/// Marks the running upgrade as failed. A container that was already restarted for the upgrade restarts with the old image.
 fn fail(mut db: Db, reason: &str) -> Db {
+    let restarts = if awaits_switch(&db) { &mut db.history.replica_restarts } else { &mut db.history.primary_restarts };
     if let Some(upgrade) = &mut db.upgrades.latest {
-        db.history.primary_restarts += u32::from(upgrade.phase != UpgradePhase::Checking);
+        *restarts += u32::from(upgrade.phase != UpgradePhase::Checking);
         upgrade.phase = UpgradePhase::Failed;
         reason.clone_into(&mut upgrade.message);
     }
@@ -135,13 +155,19 @@ fn crash_message(state: &ClusterState, container: &Name) -> Option<String> {
 pub fn advance_upgrade(state: &ClusterState, record: &Record, helper_state: Option<&str>, now: Timestamp) -> Option<Db> {
     let Spec::Db(db) = &record.spec else { return None };
     let (name, upgrade) = (&record.name, db.upgrades.active()?);
-    if upgrade.phase == UpgradePhase::Starting && is_ready(state, name) {
+    if db.standby().state == StandbyState::TakingOver {
+        return None;
+    }
+    let replica = db.replica.as_ref().filter(|_| awaits_switch(db));
+    if upgrade.phase == UpgradePhase::Starting && replica.is_none() && is_ready(state, name) {
         return Some(complete(db.clone(), upgrade, now));
     }
-    let is_lost = !state.servers.contains_key(&db.server) || state.liveness(&db.server) == Liveness::Lost;
+    let is_lost = |server: &&Name| !state.servers.contains_key(*server) || state.liveness(server) == Liveness::Lost;
+    let lost = std::iter::once(&db.server).chain(replica).find(is_lost);
     let is_late = upgrade.phase != UpgradePhase::Converting && now > record.changed.after(STEP_TIMEOUT);
-    let failure = (is_lost.then(|| format!("server {} does not answer", db.server)))
+    let failure = (lost.map(|server| format!("server {server} does not answer")))
         .or_else(|| crash_message(state, name))
+        .or_else(|| crash_message(state, &replica_name(name).ok()?).filter(|_| replica.is_some()))
         .or_else(|| crash_message(state, &upgrade_helper(name).ok()?).filter(|_| upgrade.phase != UpgradePhase::Starting))
         .or_else(|| is_late.then(|| format!("the upgrade made no progress for {STEP_TIMEOUT}")));
     match failure {
@@ -169,9 +195,23 @@ fn apply_helper_state(mut db: Db, state: &str) -> Option<Db> {
         (phase, "working") => (phase, text.trim()),
         _ => return None,
     };
-    db.history.primary_restarts += u32::from(phase != upgrade.phase);
+    let has_advanced = phase != upgrade.phase;
     (upgrade.phase, upgrade.message) = (phase, message.to_owned());
+    if awaits_switch(&db) {
+        return Some(restart_replica(db));
+    }
+    db.history.primary_restarts += u32::from(has_advanced);
     Some(db)
+}
+
+/// Restarts the replica with the new image. It has to become synchronous again, and in the mode `auto` no commit waits for that.
+fn restart_replica(mut db: Db) -> Db {
+    db.history.replica_restarts += 1;
+    db.history.standby.state = StandbyState::Detached;
+    if let Some(upgrade) = &mut db.upgrades.latest {
+        "starting the replica with the new image, and switching to it".clone_into(&mut upgrade.message);
+    }
+    db
 }
 
 /// Completes the upgrade by switching the spec to the new image. The replica, which has run the old image so far, switches now.
@@ -226,6 +266,20 @@ mod tests {
         assert_eq!(phase(&apply_helper_state(checking(), "failed\nwhy\n").unwrap()), (UpgradePhase::Failed, 0));
         let converting = apply_helper_state(checking(), "checked\n").unwrap();
         assert_eq!(phase(&apply_helper_state(converting, "failed\nwhy\n").unwrap()), (UpgradePhase::Failed, 2));
+    }
+
+    #[test]
+    fn with_automatic_failover_a_minor_upgrade_restarts_only_the_replica() {
+        let before = Db { failover: api::resource::db::Failover::Auto, replica: "s2".parse().ok(), ..checking() };
+        let starting = apply_helper_state(before.clone(), "compatible\n").unwrap();
+        assert_eq!((phase(&starting), starting.history.replica_restarts), ((UpgradePhase::Starting, 0), 1));
+        let done = after_switch(&starting);
+        assert_eq!((phase(&done), done.image.name.as_str()), ((UpgradePhase::Done, 0), "new"));
+        let failed = fail(starting, "why");
+        assert_eq!((phase(&failed), failed.history.replica_restarts), ((UpgradePhase::Failed, 0), 2));
+        assert_eq!(after_switch(&failed).image.name, "old");
+        let converting = apply_helper_state(before, "checked\n").unwrap();
+        assert!(!awaits_switch(&apply_helper_state(converting, "converted\n").unwrap()));
     }
 
     #[test]

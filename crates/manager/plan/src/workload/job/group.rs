@@ -86,6 +86,7 @@ impl Groups {
                 .values()
                 .any(|job| job.placement.group.as_ref() == Some(group) && job.template.is_extended()),
             stops_first: false,
+            inherits_place: false,
             topology: Default::default(),
         };
         let (counts, slot) = (SlotCounts::default(), Slot::default());

@@ -127,6 +127,7 @@ pub(crate) fn scheduling_request<'r>(inputs: PlacementInputs<'_, 'r>, spec: &'r 
         has_policy: crate::network::policies::may_select(view.state, &spec.name, template),
         is_extended: template.is_extended(),
         stops_first: false,
+        inherits_place: false,
         topology: Topology::new(fleet, spec, template),
     }
 }

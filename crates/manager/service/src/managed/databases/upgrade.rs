@@ -204,6 +204,10 @@ impl Procedure for Upgrading {
             data.note_end(&state);
             let name = &data.name;
             if let Some(ended) = &data.ended {
+                // A switch ends an upgrade without this operation.
+                if ctx.data()?.ended.is_none() {
+                    ctx.update(|stored| stored.ended = Some(ended.clone())).await?;
+                }
                 return outcome(name, ended);
             }
             find_db(&state, name)?;

@@ -1,16 +1,17 @@
 //! Automatic fail-over of the database on `s2`, whose replica is on `s3`. Each write of the clients checks the invariants.
 
-use super::fixtures::{instance, run_to_success};
+use super::fixtures::{add_image, error_text, instance, run_to_success, wait_for_end};
 use crate::operations::kill_points::{Case, request};
 use api::{
     operation::{OperationKind, OperationState},
     resource::db::StandbyState,
 };
 use http::Method;
-use serde_json::Value;
+use serde_json::{Value, json};
 use sim::{
     Cluster, os,
     scenario::database_failover::{Clients, DB, add_database, is_synchronous, run, stored, wait_for},
+    stand_ins::database::Engine,
 };
 use std::{ops::Range, time::Duration};
 
@@ -139,9 +140,56 @@ fn a_drain_and_a_shutdown_move_the_primary() {
         clients.wait_for_commit(cluster).await.unwrap();
         cluster.server(2).power_on();
         wait_until_healed(cluster, clients, "s3").await;
+        assert!(stored(cluster).unwrap().standby().keeps_data, "the shutdown has waited for the switch");
         cluster.send(Method::POST, "/v1/servers/s3/drain", Value::Null).await.unwrap();
         wait_until_healed(cluster, clients, "s2").await;
         assert_eq!(instance(cluster, 1).role(), "replica");
+    });
+}
+
+#[test]
+fn a_drain_in_the_strict_mode_switches_and_then_replaces_the_replica() {
+    with_database("strict", async |cluster, clients| {
+        cluster.send(Method::POST, "/v1/servers/s2/drain", Value::Null).await.unwrap();
+        wait_until_healed(cluster, clients, "s3").await;
+        assert_eq!(instance(cluster, 1).role(), "replica");
+    });
+}
+
+#[test]
+fn a_replica_on_a_cordoned_server_takes_over() {
+    with_database("auto", async |cluster, clients| {
+        cluster.send(Method::POST, "/v1/servers/s3/cordon", Value::Null).await.unwrap();
+        cluster.server(2).power_off();
+        clients.wait_for_commit(cluster).await.unwrap();
+        assert_eq!(instance(cluster, 3).role(), "primary");
+    });
+}
+
+#[test]
+fn a_minor_upgrade_switches_to_the_upgraded_replica() {
+    for mode in ["auto", "strict"] {
+        with_database(mode, async |cluster, clients| {
+            add_image(cluster, "mariadb:10.1", Engine { version: 10, crashes: false }).await;
+            let path = format!("{DB}/upgrade");
+            clients.during(cluster, run_to_success(cluster, &path, json!({ "image": "mariadb:10.1" }))).await;
+            wait_until_healed(cluster, clients, "s3").await;
+            let db = stored(cluster).unwrap();
+            assert_eq!((db.image.name.as_str(), db.history.primary_restarts), ("mariadb:10.1", 0));
+            assert!(db.standby().keeps_data && instance(cluster, 2).role() == "replica");
+        });
+    }
+}
+
+#[test]
+fn an_image_that_crashes_on_the_replica_never_reaches_the_primary() {
+    with_database("auto", async |cluster, clients| {
+        add_image(cluster, "mariadb:10.1", Engine { version: 10, crashes: true }).await;
+        let id = request(cluster, Method::POST, &format!("{DB}/upgrade"), json!({ "image": "mariadb:10.1" })).await.unwrap();
+        let ended = clients.during(cluster, wait_for_end(cluster, &id)).await;
+        assert!(error_text(&ended).contains("db-replica does not start"), "{ended:?}");
+        wait_until_healed(cluster, clients, "s2").await;
+        assert_eq!(stored(cluster).unwrap().history.primary_restarts, 0);
     });
 }
 

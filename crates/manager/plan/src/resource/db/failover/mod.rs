@@ -7,6 +7,7 @@ mod steps;
 
 pub use steps::{Cause, Observation, Step, check_switch, next_step};
 
+use super::{replica_name, upgrade};
 use crate::storage::conflicts;
 use api::{
     ClusterState, Error, Name, Result, Span, Timestamp,
@@ -16,6 +17,7 @@ use api::{
         Db, Kind, Record, Spec,
         db::{Failover, Standby, StandbyState},
     },
+    spec::ContainerSpec,
     volume::{AssignedVolume, Role, database_lease::DatabaseLease},
 };
 use std::{
@@ -71,7 +73,29 @@ pub(crate) fn assigned_leases(state: &ClusterState, server: &Name) -> BTreeMap<S
 pub(crate) fn ignores_predecessor(state: &ClusterState, container: &Name, server: &Name) -> bool {
     let Some((Kind::Db, owner)) = state.owners.get(container) else { return false };
     let is_stuck = state.liveness(server) == Liveness::AgentAway || state.disk_problem(server).is_some();
-    is_stuck && automatic(state).any(|(record, _)| record.name == *owner)
+    (is_stuck || is_shutting_down(state, server)) && automatic(state).any(|(record, _)| record.name == *owner)
+}
+
+/// Whether a container takes the place of the database's other container in a switch that is proposed or stored. It adds nothing
+/// to its server, so it needs neither free capacity nor a server that accepts new instances.
+pub(crate) fn inherits_place(state: &ClusterState, spec: &ContainerSpec) -> bool {
+    let Some((Kind::Db, owner)) = state.owners.get(&spec.name) else { return false };
+    let Some((record, db)) = automatic(state).find(|(record, _)| record.name == *owner) else { return false };
+    let other = if spec.name == *owner {
+        db.replica.as_ref()
+    } else if replica_name(owner).is_ok_and(|replica| replica == spec.name) {
+        Some(&db.server)
+    } else {
+        return false;
+    };
+    let is_stored = spec.created == db.history.primary && db.history.primary > record.created;
+    let limits = spec.template.containers.first().map(|main| &main.limits);
+    let keeps_limits = limits.is_some_and(|own| own.memory == db.limits.memory && own.cpu == db.limits.cpu);
+    keeps_limits && (is_stored || spec.server.as_ref() == other)
+}
+
+fn is_shutting_down(state: &ClusterState, server: &Name) -> bool {
+    state.reports.get(server).is_some_and(|report| report.is_shutting_down())
 }
 
 /// Validates a change of the mode or the replica, and chooses a replica for an instance that gets automatic fail-over.
@@ -156,8 +180,7 @@ pub fn with_replica(db: &Db, server: Option<&Name>, now: Timestamp) -> Db {
 /// The list is empty unless the replica is synchronous.
 pub fn promoted(state: &ClusterState, db: &Db, is_level: bool, now: Timestamp) -> Vec<Db> {
     let Some(server) = db.replica.clone().filter(|_| is_synchronous(state, db)) else { return Vec::new() };
-    // The data kept for the rollback of an upgrade stays on the old primary's server.
-    let mut moved = Db { server, upgrades: Default::default(), ..db.clone() };
+    let mut moved = Db { server, ..upgrade::after_switch(db) };
     moved.history.primary = now;
     let mut swapped = with_replica(&moved, Some(&db.server), now);
     swapped.history.standby = Standby { replica: now, keeps_data: is_level, ..Standby::default() };

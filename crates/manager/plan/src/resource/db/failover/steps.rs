@@ -1,7 +1,7 @@
 //! Chooses the next step for a database with automatic fail-over.
 
-use super::{is_disputed, is_synchronous, is_working, replica_servers};
-use crate::resource::db::{current_report, is_ready, replica_name};
+use super::{is_disputed, is_shutting_down, is_synchronous, is_working, replica_servers};
+use crate::resource::db::{current_report, is_ready, replica_name, upgrade::awaits_switch};
 use api::{
     ClusterState, Error, Name, Result, Span,
     cluster::server::Liveness,
@@ -43,6 +43,7 @@ pub enum Cause {
     Silence,
     Shutdown,
     Drain,
+    Upgrade,
     Request,
 }
 
@@ -55,6 +56,7 @@ impl Cause {
             Self::Silence => "the primary does not answer",
             Self::Shutdown => "the primary is shutting down",
             Self::Drain => "the primary's server is draining",
+            Self::Upgrade => "the primary has the old image",
             Self::Request => "a switch was requested",
         }
     }
@@ -111,9 +113,9 @@ pub fn next_step(state: &ClusterState, name: &Name, db: &Db, seen: &Observation)
     }
 }
 
-/// Returns why the primary should be replaced. In the strict mode a drain is no cause, because writes would wait for a new copy.
+/// Returns why the primary should be replaced.
 fn cause(state: &ClusterState, name: &Name, db: &Db, seen: &Observation) -> Option<Cause> {
-    let is_draining = db.failover == Failover::Auto && state.servers.get(&db.server).is_some_and(|spec| spec.draining);
+    let is_draining = state.servers.get(&db.server).is_some_and(|spec| spec.draining);
     let has_target = db.replica.as_ref().and_then(|server| state.servers.get(server)).is_some_and(|spec| spec.is_schedulable());
     let causes = [
         (seen.has_lease_ended, Cause::LeaseEnded),
@@ -121,12 +123,14 @@ fn cause(state: &ClusterState, name: &Name, db: &Db, seen: &Observation) -> Opti
         (has_lasted(seen.silent, SILENCE_MAX), Cause::Silence),
         (current_report(state, name).is_some_and(|report| report.phase == Phase::Stopping), Cause::Shutdown),
         (is_draining && has_target, Cause::Drain),
+        (awaits_switch(db), Cause::Upgrade),
     ];
     causes.into_iter().find_map(|(applies, cause)| applies.then_some(cause))
 }
 
 fn has_ready_replica(state: &ClusterState, name: &Name, db: &Db) -> bool {
-    !Observation::is_alone(state, db) && replica_name(name).is_ok_and(|replica| is_ready(state, &replica))
+    let stays = db.replica.as_ref().is_some_and(|server| !is_shutting_down(state, server));
+    stays && !Observation::is_alone(state, db) && replica_name(name).is_ok_and(|replica| is_ready(state, &replica))
 }
 
 /// Checks that a database's replica can take over now.
@@ -138,7 +142,7 @@ pub fn check_switch(state: &ClusterState, name: &Name, db: &Db) -> Result<()> {
     if db.stopped {
         return refuse("is stopped", format!("start it: roost db start {name}"));
     }
-    if db.upgrades.active().is_some() || db.standby().state == StandbyState::TakingOver {
+    if db.upgrades.active().is_some() && !awaits_switch(db) || db.standby().state == StandbyState::TakingOver {
         return refuse("is being upgraded or switched", "see: roost operation list".to_owned());
     }
     if !is_synchronous(state, db) || !has_ready_replica(state, name, db) || is_disputed(state, name) {
@@ -158,7 +162,7 @@ fn replacement(state: &ClusterState, name: &Name, db: &Db, seen: &Observation) -
             // A replica that runs and cannot follow, for example because the primary has dropped its log, needs a fresh copy.
             let is_broken = db.standby().state == StandbyState::Detached && has_lasted(seen.unlinked, REPLACE_AFTER);
             is_overdue
-                || state.servers.get(server).is_none_or(|spec| spec.draining && !is_strict)
+                || state.servers.get(server).is_none_or(|spec| spec.draining)
                 || is_broken && has_ready_replica(state, name, db)
         }
     };

@@ -37,8 +37,10 @@ const POSITION_TIMEOUT: Duration = Duration::from_secs(10);
 const CALM_INTERVAL: Duration = Duration::from_secs(2);
 /// The time between two probes of any other primary.
 const ALERT_INTERVAL: Duration = Duration::from_millis(500);
+/// The time between two attempts to move a replica's earlier data to the trash.
+const RETIRE_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Since when each condition of an [`Observation`] has held.
+/// Since when each condition of an [`Observation`] has held, and what became of the data that the replica has set aside.
 #[derive(Default)]
 pub struct Watch {
     /// The placement times of the primary and the replica that the conditions are about.
@@ -46,6 +48,8 @@ pub struct Watch {
     silent: Option<Instant>,
     unlinked: Option<Instant>,
     alone: Option<Instant>,
+    is_retired: bool,
+    retire_failed: Option<Instant>,
 }
 
 /// Records whether a condition holds, and returns for how long it has.
@@ -119,6 +123,9 @@ impl Databases {
         if let Some(step) = db_failover::next_step(&state, name, db, &seen) {
             self.take_step(record, db, step).await?;
         }
+        if is_linked == Some(true) {
+            self.retire_old_data(name, watch).await;
+        }
         let is_calm = db.stopped || is_linked == Some(true) && db.standby().state == StandbyState::Synchronous;
         let pause = if is_calm { CALM_INTERVAL } else { ALERT_INTERVAL };
         Ok(Some(self.leases.remaining(name, db).map_or(pause, |left| pause.min(left.duration()))))
@@ -178,10 +185,25 @@ impl Databases {
         self.settle(&db.server, record).await?;
         // Until the primary's agent knew of this replica, it may have renewed the lease by itself.
         self.leases.extend(name, db);
-        self.store_state(record, StandbyState::Synchronous).await?;
+        self.store_state(record, StandbyState::Synchronous).await
+    }
+
+    /// Moves the data that a synchronous replica has set aside to the trash. Each leader tries that until it succeeds.
+    async fn retire_old_data(&self, name: &Name, watch: &mut Watch) {
+        if watch.is_retired || watch.retire_failed.is_some_and(|at| base::env::timer() - at < RETIRE_INTERVAL) {
+            return;
+        }
+        let state = self.cluster.state();
+        let Some(db) = records::stored_db(&state, name) else { return };
+        let Some(server) = db.replica.as_ref().filter(|_| db.standby().state == StandbyState::Synchronous) else { return };
         let order = RetireData { volume: database_volume(name), directory: programs::database::set_aside_directory(db) };
-        let Some(server) = &db.replica else { return Ok(()) };
-        self.call_agent(server, "retire", &order).await
+        match self.call_agent::<()>(server, "retire", &order).await {
+            Ok(()) => watch.is_retired = true,
+            Err(error) => {
+                tracing::warn!(%error, %name, "the earlier data of a database's replica is not moved to the trash yet");
+                watch.retire_failed = Some(base::env::timer());
+            }
+        }
     }
 
     /// Fails unless the replica reaches the position that the primary prints for these arguments.
