@@ -6,6 +6,7 @@ use api::{
     alert::Condition,
     backup::BackupView,
     object::{ObjectKind, ObjectRef},
+    problem::{Problem, ProblemCode},
     resource::{Db, Kind, Spec},
     volume::Volume,
 };
@@ -65,8 +66,18 @@ fn volume(inputs: &Inputs<'_>, volume: &Volume) -> Option<(AlertKey, Symptom)> {
 }
 
 fn database(inputs: &Inputs<'_>, name: &Name, db: &Db, found: &mut Detection) {
-    let Some(replica) = db.replica.as_ref().filter(|_| !db.stopped && db.upgrades.active().is_none()) else { return };
     let key = AlertKey::new(Condition::ReplicaBehind, ObjectRef::new(Kind::Db, name));
+    let is_own =
+        |problem: &Problem| problem.code == ProblemCode::FailoverImpossible && problem.object.as_ref() == Some(&key.object);
+    if inputs.observed.measured.problems.iter().any(is_own) {
+        return;
+    }
+    // A new leader needs some minutes to find that problem again.
+    if db.lacks_standby() && !db.stopped && inputs.firing.contains(&key) {
+        found.unknown.insert(key);
+        return;
+    }
+    let Some(replica) = db.replica.as_ref().filter(|_| !db.stopped && db.upgrades.active().is_none()) else { return };
     let Some(status) = inputs.observed.replicas.get(name) else {
         found.unknown.insert(key);
         return;

@@ -9,6 +9,7 @@ mod paths;
 mod service_probes;
 mod shared_storage;
 mod sites;
+mod standbys;
 mod tracker;
 mod undone_work;
 mod workloads;
@@ -18,6 +19,7 @@ pub use disks::{DiskSample, DiskTrend};
 pub use incidents::report;
 pub use service_probes::{CommitOutcome, CommitTests, Measured, report_split_addresses, vrrp_containers};
 pub use sites::probe_targets;
+pub use standbys::{StandbyGaps, strict_replicas};
 pub use tracker::{AlertRecord, Tracker};
 
 use api::{

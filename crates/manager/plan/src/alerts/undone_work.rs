@@ -23,6 +23,7 @@ fn symptom(problem: &Problem) -> Option<(AlertKey, Symptom)> {
     let name = &object.name;
     let (condition, summary) = match problem.code {
         ProblemCode::DatabaseUnwritable => (Condition::DatabaseUnwritable, format!("database {name} cannot commit")),
+        ProblemCode::FailoverImpossible => (Condition::ReplicaBehind, format!("database {name} cannot fail over")),
         ProblemCode::AddressSplit => (Condition::AddressSplit, format!("the floating IP of {name} is split")),
         ProblemCode::CommitNotDeployed => (Condition::DeployFailed, format!("the latest commit of {name} is not deployed")),
         ProblemCode::PollFailed => (Condition::DeployFailed, format!("new commits of {name} are not deployed")),

@@ -82,9 +82,10 @@ fn container(inputs: &Inputs<'_>, spec: &ContainerSpec, found: &mut Detection) {
     }
 }
 
-/// Describes a database whose primary is on the server of the alert `lost`. Nothing replaces a primary, so a person has to act.
+/// Describes a database whose primary is on the server of the alert `lost`. Without a synchronous replica, a person has to act.
 fn lost_database(inputs: &Inputs<'_>, name: &Name, lost: AlertKey) -> Symptom {
-    let (server, replica) = (&lost.object.name, db::promotable_replica(inputs.state, name));
+    let (server, successor) = (&lost.object.name, db::failover::successor(inputs.state, name));
+    let replica = db::promotable_replica(inputs.state, name).filter(|_| successor.is_none());
     let (advice, next_command) = match replica {
         Some(replica) => (
             format!("start {server} again, or make sure that it is off and promote the replica on {replica}"),
@@ -92,7 +93,11 @@ fn lost_database(inputs: &Inputs<'_>, name: &Name, lost: AlertKey) -> Symptom {
         ),
         None => (format!("no replica is ready, so start {server} again or restore a backup"), format!("roost why {name}")),
     };
-    let cause = format!("the primary of {name} is on {server}, and is not replaced automatically: {advice}");
+    let (outlook, next_command) = match successor {
+        Some(successor) => (format!("its replica on {successor} takes over by itself"), "roost events".to_owned()),
+        None => (format!("is not replaced automatically: {advice}"), next_command),
+    };
+    let cause = format!("the primary of {name} is on {server}, and {outlook}");
     let as_cause = Some(format!("database {name} is on {server}, which does not respond"));
     Symptom {
         as_cause,

@@ -376,6 +376,10 @@ fn explain_container(view: &ClusterView<'_>, spec: &ContainerSpec, one: Option<&
                 .map(|volume| format!("volume {volume} is on {}", one.server)),
         );
     }
+    if let Some(replica) = crate::db_failover::successor(view.state, name).filter(|_| moved) {
+        why.facts.push(format!("its replica on {replica} is synchronous, and takes over by itself"));
+        return Explanation { fix: Some("see: roost events".to_owned()), ..why };
+    }
     let has_copies = |name| view.state.volumes.get(name).is_some_and(|volume| volume.replication.is_some());
     if moved && !spec.template.volumes().any(has_copies) {
         why.facts.push(format!("{name} is a standalone container: it keeps its place and its files, and is not moved by itself"));

@@ -4,9 +4,13 @@ use super::{
     proxy_instances::{put, run},
     simulation::{World, name, world},
 };
-use crate::db_failover::{self, Cause, Observation, Step};
+use crate::{
+    alerts::{Measured, StandbyGaps},
+    db_failover::{self, Cause, Observation, Step},
+};
 use api::{
     Span,
+    problem::ProblemCode::{DatabaseUnwritable, FailoverImpossible},
     resource::{
         Db, Record,
         db::StandbyState::{self, Detached, Joining, Synchronous, TakingOver},
@@ -106,4 +110,31 @@ fn a_switch_needs_no_room_for_a_second_container_but_a_larger_limit_does() {
     let mut larger = api::spec::ContainerSpec::clone(&world.state.containers["db"]);
     Arc::make_mut(&mut larger.template).containers[0].limits.memory = Some(api::Bytes(9 << 30));
     assert!(!db_failover::inherits_place(&world.state, &larger));
+}
+
+#[test]
+fn a_missing_replica_becomes_a_problem_after_a_while() {
+    let problems = |world: &World| {
+        let mut gaps = StandbyGaps::default();
+        [0, 15, 120].map(|seconds| {
+            let mut measured = Measured::default();
+            gaps.report(&world.state, &[].into(), world.now.after(Span::seconds(seconds)), &mut measured);
+            Vec::from_iter(measured.problems.iter().map(|problem| problem.code))
+        })
+    };
+    assert_eq!(problems(&cluster("auto", Detached)), [vec![], vec![], vec![FailoverImpossible]]);
+    let mut strict = cluster("strict", Synchronous);
+    assert!(problems(&strict).iter().all(Vec::is_empty));
+    run(&mut strict, "lose s2");
+    assert_eq!(problems(&strict), [vec![], vec![DatabaseUnwritable], vec![DatabaseUnwritable, FailoverImpossible]]);
+}
+
+#[test]
+fn why_suggests_a_promotion_only_if_nothing_takes_over() {
+    let suggests = [Detached, Synchronous].map(|standby| {
+        let mut world = cluster("auto", standby);
+        run(&mut world, "lose s1");
+        crate::why(&world.state, &"db".parse().unwrap(), world.now).unwrap().fix.unwrap().contains("db promote")
+    });
+    assert_eq!(suggests, [true, false]);
 }

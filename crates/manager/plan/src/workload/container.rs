@@ -209,7 +209,8 @@ pub(crate) fn explain_unplaced(view: &ClusterView<'_>, fleet: &Fleet<'_>, spec: 
     match (&spec.server, spec.address) {
         (Some(server), _) if view.index(server).is_none() => {
             let promotion = format!("use its replica: roost db promote {}", spec.name);
-            let fix = crate::resource::db::has_replica(view.state, &spec.name).then_some(promotion);
+            let is_manual = crate::db_failover::successor(view.state, &spec.name).is_none();
+            let fix = (is_manual && crate::resource::db::has_replica(view.state, &spec.name)).then_some(promotion);
             return PlacementFailure { reasons: vec![format!("no server {server}")].into(), fix };
         }
         (None, Some(address)) if allowed_servers(view, spec).is_some_and(|servers| servers.is_empty()) => {

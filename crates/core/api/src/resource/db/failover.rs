@@ -74,6 +74,23 @@ impl Db {
         if applies { stored } else { Standby::default() }
     }
 
+    /// Returns the fail-over mode for a list. An automatic one comes with the state of the replica.
+    pub fn describe_failover(&self) -> String {
+        let replica = match self.standby().state {
+            _ if !self.failover.is_automatic() => return self.failover.as_str().to_owned(),
+            _ if self.replica.is_none() => "no replica",
+            StandbyState::Detached | StandbyState::Joining => "not synchronous",
+            StandbyState::Synchronous => "synchronous",
+            StandbyState::TakingOver => "switching",
+        };
+        format!("{} ({replica})", self.failover.as_str())
+    }
+
+    /// Whether the instance has automatic fail-over, but no replica that is recorded as synchronous.
+    pub fn lacks_standby(&self) -> bool {
+        self.failover.is_automatic() && matches!(self.standby().state, StandbyState::Detached | StandbyState::Joining)
+    }
+
     /// Whether the primary must not acknowledge a commit that its replica has not received.
     pub fn waits_for_replica(&self) -> bool {
         self.failover == Failover::Strict || self.standby().state != StandbyState::Detached
@@ -113,7 +130,9 @@ mod tests {
     fn the_state_does_not_apply_to_a_later_replica() {
         let mut db = db("auto", &json!({}));
         assert!(db.waits_for_replica());
+        assert_eq!((db.describe_failover().as_str(), db.lacks_standby()), ("auto (synchronous)", false));
         db.history.replica = Timestamp(6);
+        assert_eq!((db.describe_failover().as_str(), db.lacks_standby()), ("auto (not synchronous)", true));
         assert_eq!((db.standby().state, db.waits_for_replica()), (StandbyState::Detached, false));
         db.failover = Failover::Strict;
         assert!(db.waits_for_replica());

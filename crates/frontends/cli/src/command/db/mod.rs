@@ -27,7 +27,7 @@ use api::{
     path,
     primitives::name::database_volume,
     resource::{
-        Db, Kind, Spec,
+        Db, Kind, RecordView, Spec,
         db::{Engine, Extension},
     },
     view::{ChangeSummary, ServerView},
@@ -156,6 +156,7 @@ const TABLE: Table = Table {
         column("USERS", |row| join_cell(spec(row).iter().flat_map(|spec| spec.users.keys()))),
         column("ALLOWED", |row| join_cell(spec(row).iter().flat_map(|spec| spec.allowed()))),
         column("REPLICA", |row| or_dash(spec(row).and_then(|spec| spec.replica.as_ref()))),
+        column("FAILOVER", |row| or_dash(spec(row).map(Db::describe_failover))),
         column("STATE", state),
         wide("TLS", |row| or_dash(spec(row).map(|spec| spec.tls.mode.as_str()))),
         wide("MEMORY", |row| or_dash(spec(row).and_then(|spec| spec.limits.memory))),
@@ -165,12 +166,14 @@ const TABLE: Table = Table {
     ],
 };
 
-/// Returns the STATE column: the primary's state, or `degraded` if the primary is ready but the replica is not replicating.
+/// Returns the STATE column: the primary's state, or `degraded` if the primary is ready but the replica is not replicating,
+/// or should be synchronous and is not.
 fn state(row: &Row) -> String {
     if spec(row).is_some_and(|spec| spec.upgrades.active().is_some()) {
         return "upgrading".to_owned();
     }
-    let is_impaired = row.view.diagnosed().is_healthy() && row.chain.links.iter().any(|link| link.fault.is_some());
+    let has_fault = spec(row).is_some_and(Db::lacks_standby) || row.chain.links.iter().any(|link| link.fault.is_some());
+    let is_impaired = row.view.diagnosed().is_healthy() && has_fault;
     if is_impaired { "degraded" } else { row.view.state() }.to_owned()
 }
 
@@ -193,7 +196,7 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
         Command::Add(args) => add(client, args).await,
         Command::List(args) => managed_service::list(client, &TABLE, &args).await,
-        Command::Show { show, password: false, .. } => resource::show(client, Kind::Db, &show).await,
+        Command::Show { show, password: false, .. } => print_instance(client, &show).await.map(|()| 0),
         Command::Show { show, password: true, user } => print_passwords(client, &show, user).await.map(|()| 0),
         Command::Delete(args) => delete(client, &args).await,
         Command::Shell { name, database } => {
@@ -252,6 +255,17 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
         change::follow(client, name, id).await?;
     }
     Ok(0)
+}
+
+/// Prints an instance. The form for people ends with the state of its automatic fail-over.
+async fn print_instance(client: &Client, args: &resource::ShowArgs) -> Result<()> {
+    let view: RecordView = client.get(&resource::resource_path(Kind::Db, &args.name)).await?;
+    let failover = match &view.record.spec {
+        Spec::Db(db) if db.failover.is_automatic() && args.output == Format::Table => Some(db.describe_failover()),
+        _ => None,
+    };
+    output::print_object(view, &[], args.output)?;
+    failover.map_or(Ok(()), |text| output::print(&format!("\nfail-over: {text}\n")))
 }
 
 async fn print_passwords(client: &Client, args: &resource::ShowArgs, user: Option<String>) -> Result<()> {

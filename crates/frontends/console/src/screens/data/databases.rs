@@ -1,7 +1,7 @@
 //! Database instances, with their replicas and users.
 
 use api::network::request_chain::Chain;
-use api::resource::{Db, RecordView, Spec};
+use api::resource::{Db, RecordView, Spec, db::Failover};
 use api::{Error, Result};
 use serde_json::{Value, json};
 use web::{Block, Field, Input, Notice, Page, Step, Table, Text, Tone};
@@ -49,6 +49,27 @@ pub static REPLICA: Action = Action {
         ready(ask(cx, "Set the replica of", "A replica follows the primary, and can be promoted if the primary is lost.", fields))
     },
     plan: |cx| Box::pin(replica(cx)),
+};
+
+pub static FAILOVER: Action = Action {
+    id: "database-failover",
+    label: "Set fail-over",
+    route: "PUT /v1/dbs/x",
+    is_dangerous: false,
+    prompt: |cx| Box::pin(ask_failover(cx)),
+    plan: |cx| Box::pin(failover(cx)),
+};
+
+pub static SWITCH: Action = Action {
+    id: "database-switch",
+    label: "Switch primary",
+    route: "POST /v1/dbs/x/switch",
+    is_dangerous: false,
+    prompt: |cx| {
+        let explanation = "The primary and the replica change places. Writes pause for a few seconds, and no commit is lost.";
+        ready(ask(cx, "Switch the primary of", explanation, Vec::new()))
+    },
+    plan: |cx| ready(switch(cx)),
 };
 
 pub static PROMOTE: Action = Action {
@@ -101,12 +122,17 @@ fn state(db: &Db, view: &RecordView) -> (Tone, &'static str) {
     }
 }
 
+fn failover_state(db: &Db) -> Text {
+    let text = db.describe_failover();
+    if db.lacks_standby() && !db.stopped { Text::status(Tone::Warning, &text) } else { Text::plain(&text) }
+}
+
 pub async fn list(cx: &Context) -> Result<Page> {
     let (views, paging) = cx.list::<RecordView>("/v1/dbs").await?;
     let mut table = Table {
         summary: paging.summary,
         pages: paging.pages,
-        ..Table::new(&["Name", "State", "Engine", "Primary", "Replica", "Databases"], Vec::new())
+        ..Table::new(&["Name", "State", "Engine", "Primary", "Replica", "Fail-over", "Databases"], Vec::new())
     };
     for view in &views {
         let db = spec(view)?;
@@ -117,6 +143,7 @@ pub async fn list(cx: &Context) -> Result<Page> {
             Text::plain(db.engine.as_str()),
             server_link(cx, Some(&db.server)),
             server_link(cx, db.replica.as_ref()),
+            failover_state(db),
             joined(&Vec::from_iter(db.databases.clone())),
         ]);
     }
@@ -135,9 +162,11 @@ pub async fn show(cx: &Context) -> Result<Page> {
     let (tone, word) = state(db, &view);
     page.status = Some((tone, word.to_owned()));
     page.tabs = tabs(cx, "check", "Connection check");
-    page.buttons = buttons(cx, &[&GRANT, &REPLICA], &[("name", name)]);
+    page.buttons = buttons(cx, &[&GRANT, &REPLICA, &FAILOVER], &[("name", name)]);
     page.buttons.extend(backup_actions::ADD.button(cx, &[("subject", format!("db/{name}").as_str())]));
-    page.buttons.extend(PROMOTE.button(cx, &[("name", name)]).filter(|_| db.replica.is_some()));
+    // A synchronous replica takes over by itself, and a switch replaces the promotion.
+    let change = if db.failover.is_automatic() && !db.lacks_standby() && !db.stopped { &SWITCH } else { &PROMOTE };
+    page.buttons.extend(change.button(cx, &[("name", name)]).filter(|_| db.replica.is_some()));
     if tone == Tone::Bad {
         page.emphasise(&[PROMOTE.label]);
     }
@@ -154,6 +183,7 @@ pub async fn show(cx: &Context) -> Result<Page> {
         ("Engine", Text::plain(db.engine.as_str())),
         ("Image", Text::code(&db.image.name)),
         ("Address", Text::optional(address)),
+        ("Fail-over", failover_state(db)),
         ("TLS", Text::plain(db.tls.mode.as_str())),
         ("Allowed clients", joined(&db.allowed())),
         ("Databases", joined(&Vec::from_iter(db.databases.clone()))),
@@ -235,6 +265,33 @@ async fn replica(cx: &Context) -> Result<Change> {
     body["replica"] = json!((server != "none").then_some(server));
     let target = path(name, &format!("?generation={}", stored["generation"]));
     Ok(Change { body, ..Change::new("PUT", target, &["db", "replica", name, server]) })
+}
+
+async fn ask_failover(cx: &Context) -> Result<Prompt> {
+    let view: RecordView = cx.get(&path(cx.required("name")?, "")).await?;
+    let modes = [
+        (Failover::Manual, "manual: you promote the replica"),
+        (Failover::Auto, "auto: the replica takes over by itself"),
+        (Failover::Strict, "strict: like auto, but writes wait while there is no replica"),
+    ];
+    let modes = Vec::from_iter(modes.map(|(mode, label)| (mode.as_str().to_owned(), label.to_owned())));
+    let mode = Field::new("mode", "Mode", Input::Choice(modes)).value(spec(&view)?.failover.as_str());
+    let explanation = "With automatic fail-over, each commit waits for the replica. Turning it on or off restarts the instance.";
+    ask(cx, "Set the fail-over of", explanation, vec![mode])
+}
+
+async fn failover(cx: &Context) -> Result<Change> {
+    let (name, mode) = (cx.required("name")?, cx.required("mode")?);
+    let stored: Value = cx.get(&path(name, "")).await?;
+    let mut body = stored["spec"].clone();
+    body["failover"] = json!(mode);
+    let target = path(name, &format!("?generation={}", stored["generation"]));
+    Ok(Change { body, ..Change::new("PUT", target, &["db", "set", name, "--failover", mode]) })
+}
+
+fn switch(cx: &Context) -> Result<Change> {
+    let name = cx.required("name")?;
+    Ok(Change::new("POST", path(name, "/switch"), &["db", "switch", name]))
 }
 
 fn promote(cx: &Context) -> Result<Change> {

@@ -28,6 +28,8 @@ pub static ACTIONS: &[&Action] = &[
     &databases::GRANT,
     &databases::PASSWORD,
     &databases::REPLICA,
+    &databases::FAILOVER,
+    &databases::SWITCH,
     &databases::PROMOTE,
     &databases::DELETE,
     &volumes::ADD,

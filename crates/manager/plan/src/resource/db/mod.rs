@@ -110,7 +110,7 @@ fn check_promotion(state: &ClusterState, name: &Name, before: &Db, to: &Name) ->
         .hint(format!("stop it first: roost db stop {name}")))
 }
 
-fn replica_name(name: &Name) -> Result<Name> {
+pub(crate) fn replica_name(name: &Name) -> Result<Name> {
     part_name(name, "replica")
 }
 
@@ -125,7 +125,7 @@ fn current_report<'a>(state: &'a ClusterState, container: &Name) -> Option<&'a I
     state.report_of(at).filter(|report| report.asked.is_none_or(|asked| asked >= spec.restarts))
 }
 
-fn is_ready(state: &ClusterState, container: &Name) -> bool {
+pub(crate) fn is_ready(state: &ClusterState, container: &Name) -> bool {
     current_report(state, container).is_some() && placement(state, container).is_some_and(|at| state.is_ready(at))
 }
 

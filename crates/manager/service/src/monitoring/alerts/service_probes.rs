@@ -3,7 +3,7 @@
 use super::observer::answers;
 use crate::managed::managed_services::ManagedServices;
 use api::{ClusterState, Name, network::request_chain::Status};
-use plan::alerts::{CommitOutcome, CommitTests, Measured};
+use plan::alerts::{CommitOutcome, CommitTests, Measured, StandbyGaps};
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::timeout;
 
@@ -17,13 +17,14 @@ pub struct ServiceProbes {
     managed: ManagedServices,
     round: u64,
     commits: CommitTests,
+    standbys: StandbyGaps,
     /// The status of each keepalived container that has answered.
     routers: BTreeMap<Name, Status>,
 }
 
 impl ServiceProbes {
     pub fn new(managed: ManagedServices) -> Self {
-        Self { managed, round: 0, commits: CommitTests::default(), routers: BTreeMap::new() }
+        Self { managed, round: 0, commits: CommitTests::default(), standbys: StandbyGaps::default(), routers: BTreeMap::new() }
     }
 
     /// Repeats the tests that are due, and returns all that is known. A cluster without databases and floating IPs needs no call.
@@ -33,7 +34,9 @@ impl ServiceProbes {
         let containers = if asks_routers { plan::alerts::vrrp_containers(state) } else { Vec::new() };
         let commits: Vec<_> = databases.iter().map(|name| test_commit(&self.managed, name)).collect();
         let statuses: Vec<_> = containers.iter().map(|name| self.managed.status(name)).collect();
-        let (outcomes, statuses) = tokio::join!(answers(commits), answers(statuses));
+        let strict = plan::alerts::strict_replicas(state);
+        let replicas: Vec<_> = strict.iter().map(|name| self.managed.status(name)).collect();
+        let (outcomes, statuses, replicas) = tokio::join!(answers(commits), answers(statuses), answers(replicas));
         for (name, outcome) in outcomes {
             self.commits.record(&name, outcome);
         }
@@ -43,6 +46,7 @@ impl ServiceProbes {
         self.round += 1;
         let mut measured = Measured::default();
         self.commits.report(state, &mut measured);
+        self.standbys.report(state, &replicas.into_iter().collect(), cluster::clock::now(), &mut measured);
         plan::alerts::report_split_addresses(state, &self.routers, &mut measured);
         measured
     }

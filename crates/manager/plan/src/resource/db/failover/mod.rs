@@ -6,6 +6,7 @@
 mod steps;
 
 pub use steps::{Cause, Observation, Step, check_switch, next_step};
+pub(crate) use steps::{has_ready_replica, successor};
 
 use super::{replica_name, upgrade};
 use crate::storage::conflicts;

@@ -1,6 +1,6 @@
 //! Chooses the next step for a database with automatic fail-over.
 
-use super::{is_disputed, is_shutting_down, is_synchronous, is_working, replica_servers};
+use super::{automatic, is_disputed, is_shutting_down, is_synchronous, is_working, replica_servers};
 use crate::resource::db::{current_report, is_ready, replica_name, upgrade::awaits_switch};
 use api::{
     ClusterState, Error, Name, Result, Span,
@@ -128,7 +128,14 @@ fn cause(state: &ClusterState, name: &Name, db: &Db, seen: &Observation) -> Opti
     causes.into_iter().find_map(|(applies, cause)| applies.then_some(cause))
 }
 
-fn has_ready_replica(state: &ClusterState, name: &Name, db: &Db) -> bool {
+/// Returns the server whose replica takes over by itself if a database's primary is lost, or is doing so.
+pub(crate) fn successor<'a>(state: &'a ClusterState, name: &Name) -> Option<&'a Name> {
+    let (_, db) = automatic(state).find(|(record, _)| record.name == *name)?;
+    db.replica.as_ref().filter(|_| db.standby().state == StandbyState::TakingOver || check_switch(state, name, db).is_ok())
+}
+
+/// Whether a database's replica is ready, on a server that works and is not shutting down.
+pub(crate) fn has_ready_replica(state: &ClusterState, name: &Name, db: &Db) -> bool {
     let stays = db.replica.as_ref().is_some_and(|server| !is_shutting_down(state, server));
     stays && !Observation::is_alone(state, db) && replica_name(name).is_ok_and(|replica| is_ready(state, &replica))
 }

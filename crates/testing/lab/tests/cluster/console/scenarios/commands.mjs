@@ -74,6 +74,8 @@ const CASES = {
   "user-grant?name=alice": { role: "viewer" },
   "database-add": { name: "new", server: "s1", user: "app", database: "app" },
   "database-promote?name=standby": {},
+  "database-failover?name=paired": { mode: "strict" },
+  "database-switch?name=paired": {},
   "balancer-add": { name: "new", backends: "job:web:80, job:api:80", port: 8088 },
   "stack-confirm?name=trial": {},
   "app-delete?name=manual": {},
@@ -237,8 +239,10 @@ for (const line of [
   "rm --force manual",
   "db add postgresql s1 app app --name standby --replica s3",
   "db stop standby",
+  "db add postgresql s1 app app --name paired --replica s3 --failover auto",
   "project add other",
 ]) await roost(line);
+await until("a synchronous replica", async () => (await json("db show paired")).spec.history.standby?.state === "synchronous");
 writeFileSync("content.txt", CONTENT);
 const [{ id: silence }] = await json("alert silences"), token = (await json("token list")).find(({ api }) => api).id;
 const drafts = (await json("trash list")).find(({ name }) => name === "drafts").id;
