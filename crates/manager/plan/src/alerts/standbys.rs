@@ -23,8 +23,8 @@ pub struct StandbyGaps {
     blocked: BTreeMap<Name, Timestamp>,
 }
 
-/// Returns the replicas that commits cannot do without. Only their statuses show a broken link, because the strict mode keeps such
-/// a replica synchronous.
+/// Returns the replicas that commits cannot do without. Their statuses tell a broken link from a replica that acknowledges
+/// commits and is not synchronous yet.
 pub fn strict_replicas(state: &ClusterState) -> Vec<Name> {
     let strict = failover::automatic(state)
         .filter(|(record, db)| db.failover == Failover::Strict && failover::has_ready_replica(state, &record.name, db));

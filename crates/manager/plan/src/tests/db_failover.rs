@@ -58,8 +58,12 @@ fn a_replica_joins_before_it_is_confirmed() {
 }
 
 #[test]
-fn only_the_automatic_mode_gives_up_a_synchronous_replica() {
-    assert_eq!(["auto", "strict"].map(|mode| step(&cluster(mode, Synchronous), UNLINKED)), [Some(Step::Detach), None]);
+fn a_replica_that_does_not_acknowledge_is_detached_and_only_the_strict_mode_still_waits() {
+    for (mode, waits) in [("auto", false), ("strict", true)] {
+        assert_eq!(step(&cluster(mode, Synchronous), UNLINKED), Some(Step::Detach));
+        let detached = cluster(mode, Detached);
+        assert_eq!((db(&detached).waits_for_replica(), step(&detached, LOST)), (waits, None));
+    }
 }
 
 #[test]

@@ -124,7 +124,7 @@ fn state(db: &Db, view: &RecordView) -> (Tone, &'static str) {
 
 fn failover_state(db: &Db) -> Text {
     let text = db.describe_failover();
-    if db.lacks_standby() && !db.stopped { Text::status(Tone::Warning, &text) } else { Text::plain(&text) }
+    if db.lacks_standby() && !db.stopped { Text::status(Tone::Warning, text) } else { Text::plain(text) }
 }
 
 pub async fn list(cx: &Context) -> Result<Page> {

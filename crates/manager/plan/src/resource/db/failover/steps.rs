@@ -103,8 +103,9 @@ pub fn next_step(state: &ClusterState, name: &Name, db: &Db, seen: &Observation)
     let is_gone = has_lasted(seen.unlinked, DETACH_AFTER) || seen.unlinked.is_some() && seen.alone.is_some();
     let is_linked = seen.unlinked.is_none() && has_ready_replica(state, name, db);
     match standby {
-        StandbyState::Joining if is_gone => Some(Step::Detach),
-        StandbyState::Synchronous if is_gone && db.failover == Failover::Auto || !is_synchronous(state, db) => Some(Step::Detach),
+        // The strict mode still waits. But the engines acknowledge a commit whose wait is cancelled, so its replica may lack commits too.
+        StandbyState::Joining | StandbyState::Synchronous if is_gone => Some(Step::Detach),
+        StandbyState::Synchronous if !is_synchronous(state, db) => Some(Step::Detach),
         _ => replacement(state, name, db, seen).map(Step::Replace).or(match standby {
             StandbyState::Detached if is_linked => Some(Step::Join),
             StandbyState::Joining if is_linked => Some(Step::Confirm),
