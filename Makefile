@@ -223,6 +223,7 @@ bench: packages kube-tools build ## Benchmark the planner, Compose files, user-s
 	@ROOST=$(RELEASE) bench/dns.sh
 	@ROOST=$(RELEASE) bench/network.sh
 	@ROOST=$(RELEASE) bench/managed.sh
+	@ROOST=$(RELEASE) bench/failover.sh
 	@ROOST=$(RELEASE) bench/first-site.sh
 	@ROOST=$(RELEASE) bench/starts.sh
 	@ROOST=$(RELEASE) bench/storage.sh
