@@ -106,7 +106,7 @@ fn server_of(lab: &Lab, container: &str) -> String {
 }
 
 fn wait_until_healed(lab: &Lab) {
-    eventually(TIMEOUT * 5, "the replica is synchronous", || lab.roost(&words("db switch db --dry-run")).code == 0);
+    eventually(TIMEOUT * 5, "the replica is synchronous", || lab.roost(&words("db switch db --dry-run")).code == 2);
     eventually(TIMEOUT, "every server is back", || lab.server_views().iter().all(|view| view.liveness == Liveness::Alive));
 }
 

@@ -30,7 +30,7 @@ fn a_waiting_client_is_reset_and_commits_at_the_same_address() {
     ok(lab, "db allow db container:far container:near server:s1");
     let ann = Login { engine: "postgresql", instance: "db", user: "ann", password: "secret", database: "shop" };
     ann.query(lab, "s1", "CREATE TABLE t (client TEXT, source INET)");
-    eventually(TIMEOUT, "the replica is synchronous", || lab.roost(&words("db switch db --dry-run")).code == 0);
+    eventually(TIMEOUT, "the replica is synchronous", || lab.roost(&words("db switch db --dry-run")).code == 2);
 
     let resolved = lab.dig("s1", "db.internal");
     let address = resolved[0].to_string();

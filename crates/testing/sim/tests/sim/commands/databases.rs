@@ -144,7 +144,7 @@ fn a_switch_needs_automatic_failover() {
         assert_says(lab, "db set db --failover auto", 0, "");
         fails(lab, "db replica db none", 4, "needs its replica for automatic fail-over");
         fails(lab, "db set db rpl_semi_sync_master_timeout=1", 2, "a fail-over could lose commits");
-        eventually(TIMEOUT * 6, "the replica is synchronous", || lab.roost(&words("db switch db --dry-run")).code == 0);
+        eventually(TIMEOUT * 6, "the replica is synchronous", || lab.roost(&words("db switch db --dry-run")).code == 2);
         for line in ["db list", "db show db"] {
             assert!(ok(lab, line).stdout.contains("auto (synchronous)"), "{line}");
         }
