@@ -49,7 +49,7 @@ become_replica() {
         mariadb-dump --defaults-file=/dev/shm/primary.cnf --all-databases --master-data --gtid --single-transaction --routines --events \
             --max-allowed-packet=1G | unlogged
         unlogged -e 'FLUSH PRIVILEGES'
-        touch "$data/copied"
+        sql -e 'SELECT @@gtid_slave_pos' > "$data/copied"
     fi
     # A former primary continues after its own last transaction.
     [ ! -e "$data/rejoins" ] || { sql -e 'SET GLOBAL gtid_slave_pos = @@gtid_binlog_pos' && rm "$data/rejoins" && sync "$data"; }

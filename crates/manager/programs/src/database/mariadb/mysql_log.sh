@@ -5,13 +5,17 @@
 keep_log() { :; }
 
 log_files() { sed 's#.*/##' "$data/changes.index"; }
-# events FILE OFFSET: prints the offset and the end of each event, and the GTID of those that start a transaction.
+# events FILE GTID: prints the end of each event after a transaction, and the GTID of those that start one. The file is read directly,
+# because no transaction can commit while the server runs SHOW BINLOG EVENTS.
 events() {
-    sql --quick -e "SHOW BINLOG EVENTS IN '$1' FROM $2" |
-        awk -F '\t' '{ print $2, $5, ($3 == "Gtid" && match($6, /GTID [-0-9]+/) ? substr($6, RSTART + 5, RLENGTH - 5) : "") }'
+    mariadb-binlog --no-defaults --skip-gtid-strict-mode --base64-output=decode-rows --skip-annotate-row-events ${2:+"--start-position=$2"} "$1" |
+        LC_ALL=C awk '/^#[0-9]+ +[0-9:]+ server id [0-9]+ +end_log_pos [0-9]+ / {
+            print $7, (match($0, /^[^\t]*\tGTID [-0-9]+/) ? substr($0, index($0, "\t") + 6, RLENGTH - index($0, "\t") - 5) : "") }'
 }
 
+# The end includes the transactions that still wait for a replica, because a restore point would have them too.
 find_log_end() {
+    written=$(sql -e 'SELECT @@gtid_binlog_pos')
     found=$(sql -e 'SHOW MASTER STATUS' | cut -f 1,2)
     end_file=${found%%[[:space:]]*} end=${found##*[[:space:]]} gtid=
 }
@@ -24,8 +28,14 @@ log_cursor() {
 # Looks for the end of the cursor's last transaction in this server's own log, as a promoted replica has written it.
 find_transaction() {
     [ -n "$gtid" ] || return 1
+    # A replica's log starts after the last transaction of its copy.
+    if [ "$(cat "$data/copied" 2> /dev/null)" = "$gtid" ] && [ "$(log_files | sed -n 1p)" = changes.000001 ]; then
+        start_file=changes.000001 start=4
+        return 0
+    fi
     for start_file in $(log_files | sed '1!G; h; $!d'); do
-        start=$(events "$start_file" 4 | awk -v gtid="$gtid" '$3 != "" { inside = $3 == gtid } inside { end = $2 } END { print end }')
+        start=$(events "$data/$start_file" "${gtid%-*}-$((${gtid##*-} - 1))" 2> /dev/null |
+            awk -v gtid="$gtid" '$2 != "" { if ($2 != gtid) exit; inside = 1 } inside { end = $1 } END { print end }')
         [ -z "$start" ] || return 0
     done
     return 1
@@ -50,7 +60,7 @@ EOF
 
 # Each copy starts with its file's magic number and the event that describes the format.
 copy_log() {
-    part=100000
+    part=100000 gtid=$written
     for file in $(pending_files); do
         header=$(($(od -An -tu4 -j 13 -N 4 "$data/$file") + 4))
         from=$((start > header ? start : header)) start=0
@@ -59,7 +69,7 @@ copy_log() {
         part=$((part + 1))
         byte_range "$data/$file" 0 "$header" > "$out/$part.binlog"
         byte_range "$data/$file" "$from" "$to" >> "$out/$part.binlog"
-        last=$(events "$file" "$from" | awk -v to="$to" '$1 < to + 0 && $3 != "" { last = $3 } END { print last }')
+        last=$(events "$out/$part.binlog" "$written" | awk '$2 != "" { last = $2 } END { print last }')
         gtid=${last:-$gtid}
     done
 }
