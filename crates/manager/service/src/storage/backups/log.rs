@@ -5,7 +5,7 @@
 
 use super::{BackupContext, Backups, session::Session};
 use api::{
-    ClusterState, Error, Name, Result, Span, Timestamp,
+    ClusterState, Error, InstanceId, Name, Result, Span, Timestamp,
     backup::{
         Subject,
         log::{self, LogBatch, LogExport, LogStatus},
@@ -32,7 +32,7 @@ use std::{
     sync::{Arc, Mutex, Weak},
     time::Duration,
 };
-use tokio::time::{sleep, sleep_until, timeout};
+use tokio::time::{sleep, timeout, timeout_at};
 
 /// The time between the starts of two shipments. With the time that one takes, it is what the loss of the cluster loses.
 const INTERVAL: Duration = Duration::from_secs(30);
@@ -56,6 +56,8 @@ struct OpenBatch {
     start: Option<(u64, Timestamp)>,
     /// Whether the repository has the chain that the status describes.
     has_chain: bool,
+    /// The replica that has been told to keep its log.
+    replica: Option<InstanceId>,
     opened: Timestamp,
     bytes: u64,
 }
@@ -104,9 +106,12 @@ impl Backups {
         let _slot = self.slots.of(&name);
         loop {
             let Some(job) = self.find(&self.cluster.state(), &name).ok().filter(|job| job.spec.ships_log()) else { return name };
-            let next = base::env::timer() + INTERVAL;
+            let (next, before) = (base::env::timer() + INTERVAL, job.ready_instances(&self.cluster.state()));
             let is_saved = Box::pin(job.ship_in_turn()).await;
-            sleep_until(if is_saved { next } else { base::env::timer() + RETRY_DELAY }).await;
+            // A new primary has unsaved log already. A new replica can continue only a cursor from after its copy.
+            let has_new = |state: &ClusterState| job.ready_instances(state).iter().any(|id| !before.contains(id));
+            let joined = self.cluster.wait_for(|cached| has_new(&cached.state).then_some(()));
+            let _ = timeout_at(if is_saved { next } else { base::env::timer() + RETRY_DELAY }, joined).await;
         }
     }
 }
@@ -116,7 +121,19 @@ fn ready_placement(state: &ClusterState, container: &Name) -> Option<Placement> 
     state.container_plans.get(container)?.placement.clone().filter(|at| state.is_ready(at))
 }
 
+/// Returns the placement of a database's replica, if it has one that is ready.
+fn ready_replica(state: &ClusterState, db: &Name) -> Option<Placement> {
+    contents::database(state, db)?.replica.as_ref()?;
+    ready_placement(state, &Name::parse("container", &format!("{db}-replica")).ok()?)
+}
+
 impl BackupContext {
+    /// Returns those of the database's primary and replica that are ready.
+    fn ready_instances(&self, state: &ClusterState) -> Vec<InstanceId> {
+        let Subject::Db(db) = &self.spec.subject else { return Vec::new() };
+        ready_placement(state, db).into_iter().chain(ready_replica(state, db)).map(|at| at.id).collect()
+    }
+
     /// Ships the log now, if the backup is continuous. The backup's status has the outcome.
     pub(super) async fn ship_log(&self) {
         if let Some(job) = self.reload().ok().filter(|job| job.spec.ships_log()) {
@@ -133,13 +150,20 @@ impl BackupContext {
         let Some(primary) = ready_placement(&self.cluster_state(), db) else { return false };
         let watchdog = async {
             sleep(LAG_MAX.duration()).await;
-            self.record_log_failure(Error::failed("the repository is slow, or is being checked or pruned")).await;
+            let cause = "the repository is slow or being pruned, or the database's commits wait for its replica";
+            self.record_log_failure(Error::failed(cause)).await;
             sleep(SHIPMENT_TIMEOUT).await;
             Err(Error::failed(format!("{} does not answer", self.spec.to)))
         };
+        // A server that has lost power ends no connection, and the shipment would keep the new primary's from starting.
+        let replaced = self.cluster().wait_for(|cached| {
+            let present = cached.state.container_plans.get(db).and_then(|plan| plan.placement.as_ref());
+            present.is_none_or(|at| at.id != primary.id).then_some(())
+        });
         let shipped = tokio::select! {
             biased;
             shipped = self.unless_replaced(Box::pin(self.ship(db, &primary, open))) => shipped,
+            () = replaced => return false,
             late = watchdog => late,
         };
         match shipped {
@@ -157,8 +181,13 @@ impl BackupContext {
         };
         let mut open = match open.filter(is_usable) {
             Some(open) => open,
-            None => self.open_batch(db, primary).await?,
+            None => self.open_batch(primary).await?,
         };
+        if let Some(at) = ready_replica(&self.cluster_state(), db).filter(|at| open.replica != Some(at.id)) {
+            // If the replica keeps too little, its promotion starts a new chain.
+            let kept = timeout(WAIT_TIMEOUT, self.run_script(&at, &["keep_log"])).await;
+            open.replica = matches!(kept, Ok(Ok(_))).then_some(at.id);
+        }
         let (before, nonce) = (self.status().log.unwrap_or_default(), hex::encode(base::env::random_bytes::<6>()));
         let cursor = before.cursor.as_deref().filter(|_| open.has_chain).unwrap_or_default();
         let printed = self.run_script(primary, &["export_log", &nonce, cursor]).await?;
@@ -180,14 +209,8 @@ impl BackupContext {
     }
 
     /// Has the database keep its log, opens a session on the primary's server, and removes superseded snapshots.
-    async fn open_batch(&self, db: &Name, primary: &Placement) -> Result<OpenBatch> {
+    async fn open_batch(&self, primary: &Placement) -> Result<OpenBatch> {
         self.run_script(primary, &["keep_log"]).await?;
-        let (state, replica) = (self.cluster_state(), Name::parse("container", &format!("{db}-replica")).ok());
-        let replica = replica.filter(|_| contents::database(&state, db).is_some_and(|db| db.replica.is_some()));
-        if let Some(at) = replica.and_then(|name| ready_placement(&state, &name)) {
-            // If the replica keeps too little, its promotion starts a new chain.
-            let _ = timeout(WAIT_TIMEOUT, self.run_script(&at, &["keep_log"])).await;
-        }
         let mut session = Session::open(self, &primary.server).await?;
         if self.spec.to.starts_with(Backup::LOCAL_PREFIX) && self.status().server.as_ref() != Some(&primary.server) {
             session.quick_task::<()>(Task::Create).await?;
@@ -203,7 +226,7 @@ impl BackupContext {
         {
             tracing::debug!(%error, "superseded snapshots of a log stay in the repository");
         }
-        Ok(OpenBatch { session, start: None, has_chain, opened: clock::now(), bytes: 0 })
+        Ok(OpenBatch { session, start: None, has_chain, replica: None, opened: clock::now(), bytes: 0 })
     }
 
     async fn save_batch(&self, session: &mut Session, batch: &LogBatch) -> Result<()> {
