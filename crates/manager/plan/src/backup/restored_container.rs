@@ -37,6 +37,8 @@ pub fn isolated_template(original: &PodTemplate, backup: &Name, volumes: &BTreeS
         // Any server with the passphrase can write these names, so none may lead out of the directory.
         member.mounts.retain(|mount| volumes.contains(&mount.source) && !mount.source.contains('/') && mount.source != "..");
         member.mounts.iter_mut().for_each(|mount| mount.source = format!("{directory}/{}", contents::volume(&mount.source)));
+        // The copy of a database has no replica for which its commits could wait.
+        member.files.retain(|file| !programs::database::enables_failover(file));
         strip_checks_and_privileges(member);
     }
     copy

@@ -8,17 +8,19 @@ use crate::ConfigDir;
 use api::{
     Bytes, Span,
     assignment::ProjectedText,
-    network::request_chain::control_command,
+    network::request_chain::{SERVICE_CONFIG_DIR, control_command},
     resource::{
         Db,
         db::{Engine, settings},
     },
-    spec::{ContainerTemplate, HealthCheck, Probe},
+    spec::{ContainerTemplate, HealthCheck, Probe, ProjectedFile, Source},
 };
 use ipnet::Ipv4Net;
 
 /// The database user that a replica connects as.
 const REPLICA_USER: &str = "roost_replica";
+/// The file that says whether commits wait. Without it, the script runs the database without automatic fail-over.
+const COMMITS_FILE: &str = "commits";
 /// The health check's start period. It is long because crash recovery and a replica's initial copy take time in proportion to the
 /// data size.
 const START_PERIOD: Span = Span::seconds(86_400);
@@ -86,6 +88,11 @@ pub fn commit_mode(spec: &Db) -> &'static str {
     if spec.waits_for_replica() { "wait" } else { "alone" }
 }
 
+/// Returns whether a container's file is the one that turns on a database's automatic fail-over.
+pub fn enables_failover(file: &ProjectedFile) -> bool {
+    matches!(file.from, Source::Rendered(_)) && file.path == format!("{SERVICE_CONFIG_DIR}/{COMMITS_FILE}")
+}
+
 /// Returns the directory in the volume to which the present replica has moved the data that it found there.
 pub fn set_aside_directory(spec: &Db) -> String {
     format!("{}.before-{}", spec.engine.as_str(), spec.history.replica.0)
@@ -99,7 +106,7 @@ fn add_failover(dir: &mut ConfigDir, spec: &Db, round: u64) {
     dir.add_text("failover.sh", include_str!("failover.sh"));
     dir.add_text("engine_failover.sh", script);
     let start = if spec.standby().keeps_data { "keeps" } else { "copies" };
-    dir.add_text("commits", format!("{round} {} {start}\n", commit_mode(spec)));
+    dir.add_text(COMMITS_FILE, format!("{round} {} {start}\n", commit_mode(spec)));
 }
 
 /// Returns the files with which a running database container validates the settings, limits and certificate of this spec.

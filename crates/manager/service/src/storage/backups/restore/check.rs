@@ -6,6 +6,7 @@ use api::{
     backup::{BackupRestore, Subject},
     plan::Owner,
     report::Phase,
+    resource::Db,
     volume::anonymous::Slot,
 };
 use plan::backup::contents;
@@ -75,6 +76,18 @@ pub fn replaceable(state: &ClusterState, subject: &Subject, server: &Name, repla
 
 pub fn exists(subject: &Subject) -> Error {
     Error::conflict(format!("{subject} exists: overwrite it with --replace, or restore beside it with --as"))
+}
+
+/// Rejects overwriting a database that has a replica, which would keep the newer data and could take over with it.
+pub fn without_replica(name: &Name, db: &Db) -> Result<()> {
+    if db.replica.is_none() {
+        return Ok(());
+    }
+    let manual = db.failover.is_automatic().then(|| format!("turn off its fail-over: roost db set {name} --failover manual"));
+    let details = manual.into_iter().chain([format!("remove the replica: roost db replica {name} none")]).collect();
+    let error =
+        Error::conflict(format!("the replica of {name} cannot be restored to an earlier state: remove the replica first"));
+    Err(Error { details, ..error.hint("or restore beside it with --as") })
 }
 
 /// Rejects overwriting a job if `replace` is not set, if the job belongs to a resource, or if it is neither stopped nor

@@ -212,11 +212,9 @@ impl WorkloadRestore {
             self.images.iter().try_for_each(|(volume, image)| check_same_release(state, volume, image))?;
         }
         if let Subject::Db(name) = &self.target
-            && backup_contents::database(state, name).is_some_and(|db| db.replica.is_some())
+            && let Some(db) = backup_contents::database(state, name)
         {
-            return Err(Error::conflict(format!(
-                "the replica of {name} cannot be restored to an earlier state: remove the replica first"
-            )));
+            check::without_replica(name, db)?;
         }
         check::stopped(state, &self.target, &self.deliveries)
     }
