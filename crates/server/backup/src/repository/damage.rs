@@ -7,7 +7,7 @@ use super::{Repository, files};
 use crate::Progress;
 use model::{
     Error, Result,
-    backup::{Findings, Repaired, RepositoryDamage},
+    backup::{Findings, Repaired, RepositoryDamage, log::LogBatch},
 };
 use std::collections::BTreeSet;
 
@@ -61,6 +61,11 @@ impl Repository {
 
     /// Reads and verifies the whole repository. Returns `None` if it is intact.
     pub(crate) fn check(&self) -> Result<Option<Findings>> {
+        // The exclusive lock would keep a database's log from being saved. Without it, only a check that passes is reliable.
+        let has_log = self.list().is_ok_and(|all| all.iter().any(|saved| LogBatch::from_snapshot(saved).is_some()));
+        if has_log && self.restic.output(&["check", "--read-data", "--quiet", "--no-lock"], "").is_ok() {
+            return Ok(None);
+        }
         let Some((report, error)) = self.inspect()? else { return Ok(None) };
         let snapshots = if report.has_bad_files { BTreeSet::new() } else { self.damaged_snapshots()? };
         if !report.has_bad_files && snapshots.is_empty() {

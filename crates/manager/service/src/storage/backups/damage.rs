@@ -3,7 +3,10 @@
 use super::{BackupContext, Completion, session::Session};
 use api::{
     Error, Result, Timestamp,
-    backup::{Findings, Location, Repaired, RepositoryDamage, Status, session::Task},
+    backup::{
+        Findings, Location, Repaired, RepositoryDamage, Status,
+        session::{Order, Task},
+    },
     project::ProjectScope,
 };
 use cluster::clock;
@@ -20,6 +23,12 @@ impl BackupContext {
         let server = self.status_in(&cached).server.filter(|_| is_directory);
         let statuses = sharing.map(|other| other.status_in(&cached)).filter(|status| server.is_none() || status.server == server);
         statuses.filter_map(|status| status.damage).max_by_key(|damage| damage.updated).unwrap_or_default()
+    }
+
+    /// Whether any backup ships a database's log to this backup's repository.
+    fn receives_log(&self) -> bool {
+        let all = self.backups.in_scope(&self.cluster_state(), ProjectScope::All);
+        all.iter().any(|other| other.spec.to == self.spec.to && other.spec.ships_log())
     }
 
     /// Returns the backup's status, with the damage that any backup has found in its repository.
@@ -42,8 +51,12 @@ impl BackupContext {
 /// Reads and verifies the whole repository. Fails if it needs a repair, which the next run then makes.
 pub async fn check(session: &mut Session) -> Result<()> {
     session.set_activity("checking the repository");
-    let findings: Option<Findings> = session.task(Task::Check).await?;
     let job = session.job.clone();
+    // Logs are shipped meanwhile. A check that finds damage takes restic's lock, and fails if a shipment has one.
+    let findings: Option<Findings> = match session.order(Order::Task(Task::Check)).await {
+        Err(_) if job.receives_log() => session.task(Task::Check).await?,
+        checked => checked?,
+    };
     let damage = maintenance::after_check(&job.damage(), findings.as_ref(), clock::now());
     let needs_repair = damage.repair_due.is_some();
     job.record_damage(damage).await?;
