@@ -146,6 +146,9 @@ fn backup_of(facts: &Facts, subject: &Subject, name: &Name, to: &str) -> Result<
         (spec.subject, spec.to, spec.credentials, spec.known_hosts) = (subject.clone(), to, None, None);
         (spec.s3_region, spec.s3_lookup) = (None, None);
     }
+    // An existing backup changes only for --ha, which promises every committed row.
+    let wants_log = is_new || facts.choices.ha == Some(true) && facts.cluster.may_back_up;
+    spec.continuous = matches!(subject, Subject::Db(_)) && (spec.continuous || wants_log);
     match &facts.keys {
         Some(keys) if spec.to != kept => keys.apply(&mut spec),
         _ if is_new => spec.passphrase = secret(&facts.cluster.kept_passphrase),
@@ -174,6 +177,9 @@ fn add_all(draft: &mut Draft, facts: &Facts) -> Result<Vec<Name>> {
         }
         // Without keys, only the new backups are known to use this repository.
         saved.extend((is_fresh || facts.keys.is_some()).then(|| subject.to_string()));
+        if is_fresh && object.spec["continuous"] == true {
+            draft.explain("backup", format!("{subject} also saves its log every 30 seconds, and can be restored to any second"));
+        }
         fresh.extend(is_fresh.then_some(name));
         draft.put(object);
     }

@@ -66,3 +66,14 @@ fn a_repository_elsewhere_never_gets_the_kept_passphrase() {
     assert_eq!(repository(&pushed, "shop"), "sftp:a@nas:/shop");
     assert!(repository(&pushed, "shop-db").as_str().unwrap().starts_with("/var/lib/roost-backup-shop."));
 }
+
+#[test]
+fn a_new_database_backup_is_continuous_and_an_earlier_one_only_with_ha() {
+    let is_continuous = |design: &Design, name: &str| spec(design, Kind::Backup, name)["continuous"] == true;
+    let first = design(&push(&[], "--database mysql")).unwrap();
+    assert!(is_continuous(&first, "shop-db") && !is_continuous(&first, "shop"));
+    assert!(is_continuous(&design(&push(&exported(&first), "")).unwrap(), "shop-db"));
+    let mut earlier = exported(&first);
+    earlier.iter_mut().filter_map(|object| object.spec.get_mut("continuous")).for_each(|value| *value = json!(false));
+    assert_eq!(["", "--ha"].map(|flags| is_continuous(&design(&push(&earlier, flags)).unwrap(), "shop-db")), [false, true]);
+}

@@ -60,6 +60,7 @@ records! {
         s3_lookup: Option<BucketLookup>,
         every: Option<Duration>,
         keep: Option<u16>,
+        continuous: bool,
     }
 
     /// A group of servers that are added on demand.

@@ -156,6 +156,7 @@ fn backup(own: &roost::Backup, subject: Subject) -> Backup {
         s3_lookup: own.s3_lookup.and_then(|style| style.as_str().parse().ok()),
         every: own.every.map_or(defaults.every, span),
         keep: own.keep.map_or(defaults.keep, u32::from),
+        continuous: own.continuous,
         ..defaults
     }
 }

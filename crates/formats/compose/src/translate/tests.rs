@@ -372,6 +372,7 @@ x-roost:
   databases: {db: {engine: postgresql, server: s1, database: shop, user: shop, password: $PASSWORD}}
   backups:
     files: {volume: files, to: /backups, passphrase: $PASSWORD, every: 1h}
+    rows: {database: db, to: /backups, passphrase: $PASSWORD, continuous: true}
     far: {volume: files, to: 's3:https://nas/bucket', passphrase: $PASSWORD, s3_region: eu-west-1, s3_lookup: dns}",
     );
     assert_eq!(spec(&shop, "webserver/shop-sites")["sites"]["shop.example.org"]["backend"], "job:shop-web:8000");
@@ -381,6 +382,7 @@ x-roost:
     assert_eq!(db.users["shop"].password.value.as_deref(), Some("aHVudGVyMg=="));
     let backup: api::resource::Backup = api::json::from_value(spec(&shop, "backup/shop-files").clone()).unwrap();
     assert_eq!((backup.subject.name(), backup.every), ("shop_files", Span::seconds(3600)));
+    assert!(spec(&shop, "backup/shop-rows")["continuous"] == true && !backup.continuous);
     assert_eq!(["s3_region", "s3_lookup"].map(|key| spec(&shop, "backup/shop-far")[key].clone()), ["eu-west-1", "dns"]);
     let report = &job(&shop, "report").definition;
     assert_eq!((report.schedule.as_ref().unwrap().cron.as_str(), report.task.as_ref().unwrap().retries), ("0 3 * * *", 2));

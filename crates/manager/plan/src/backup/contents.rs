@@ -97,6 +97,11 @@ fn job_servers(state: &ClusterState, name: &Name) -> Vec<Name> {
     if found.is_empty() { any.into_iter().cloned().collect() } else { found }
 }
 
+/// Whether a backup has exactly this subject.
+pub fn has_backup(state: &ClusterState, subject: &Subject) -> bool {
+    state.records.of_kind(Kind::Backup).any(|record| matches!(&record.spec, Spec::Backup(backup) if backup.subject == *subject))
+}
+
 /// Returns the spec of the managed database with this name.
 pub fn database<'a>(state: &'a ClusterState, name: &Name) -> Option<&'a Db> {
     match &state.records.get(Kind::Db, name)?.spec {

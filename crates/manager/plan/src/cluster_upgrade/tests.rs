@@ -130,6 +130,21 @@ fn a_release_without_extensions_is_refused_while_a_database_lists_one() {
 }
 
 #[test]
+fn a_release_without_continuous_backups_is_refused_while_one_exists() {
+    let check = |version: &str, continuous: bool| {
+        let spec = serde_json::json!({"subject": {"kind": "db", "name": "shop"}, "to": "/saved", "continuous": continuous});
+        let record =
+            serde_json::json!({"name": "shop", "generation": 1, "created": 0, "changed": 0, "kind": "backup", "spec": spec});
+        let (mut state, mut old) = (api::ClusterState::default(), binary("old"));
+        state.records.insert(api::json::from_value::<api::resource::Record>(record).unwrap().into());
+        version.clone_into(&mut old.facts.version);
+        earlier_release::check_objects(&old, &state)
+    };
+    assert!(check("0.2.0", true).unwrap_err().message.contains("backup shop (continuous)"));
+    assert!(check("0.2.0", false).is_ok() && check("0.3.0", true).is_ok());
+}
+
+#[test]
 fn a_release_that_would_run_data_on_an_older_debian_is_refused() {
     use api::{
         spec::{ContainerTemplate, ImageRef, JobSpec, Mount, PodTemplate},

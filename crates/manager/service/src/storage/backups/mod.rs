@@ -136,7 +136,13 @@ impl Backups {
     /// Finds the backup with this name.
     fn find(&self, state: &ClusterState, name: &Name) -> Result<BackupContext> {
         let found = state.records.get(Kind::Backup, name).and_then(|record| self.context_of(record));
-        found.ok_or_else(|| admit::references::no_resource(state, Kind::Backup, name))
+        found.ok_or_else(|| {
+            let (error, subject) = (admit::references::no_resource(state, Kind::Backup, name), Subject::Db(name.clone()));
+            if contents::database(state, name).is_none() || contents::has_backup(state, &subject) {
+                return error;
+            }
+            error.hint(format!("give the database one: roost backup add db/{name} --to <repository> --continuous"))
+        })
     }
 
     fn in_scope(&self, state: &ClusterState, scope: ProjectScope) -> Vec<BackupContext> {

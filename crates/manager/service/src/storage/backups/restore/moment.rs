@@ -55,7 +55,19 @@ pub fn choose(
     at: Option<Timestamp>,
     id: Option<&str>,
 ) -> Result<(Point, Timestamp)> {
-    Archive::new(snapshots, &job.damage()).choose(&job.spec.subject.to_string(), at, id)
+    let (damage, subject) = (job.damage(), job.spec.subject.to_string());
+    let archive = Archive::new(snapshots, &damage);
+    let has_window = |point: &Point| point.series.subject == subject && archive.window(point).is_some();
+    if matches!(job.spec.subject, Subject::Db(_))
+        && !job.spec.continuous
+        && !Point::from_snapshots(snapshots).iter().any(has_window)
+    {
+        let name = &job.name;
+        return Err(Error::not_found(format!("backup {name} is not continuous, so it has only its restore points"))
+            .detail("without --at or --before-deployment, the newest point is restored")
+            .hint(format!("to restore to any second from now on: roost backup set {name} --continuous")));
+    }
+    archive.choose(&subject, at, id)
 }
 
 /// The new instance that a restore creates beside its original.
