@@ -1,8 +1,8 @@
 //! The actions that create, run, restore and delete backups, and that maintain their repositories.
 
-use api::backup::{BackupForget, BackupRepair, BucketLookup, Location, Subject};
+use api::backup::{BackupForget, BackupRepair, BucketLookup, Location, Subject, log::Moment};
 use api::resource::{Backup, Secret};
-use api::{Error, Result};
+use api::{Error, Result, Timestamp};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::json;
 use web::{Field, Input};
@@ -167,6 +167,8 @@ fn ask_add(cx: &Context) -> Prompt {
         line("name", "Name").help("Default: the name of what is saved."),
         line("every", "Run every").value("1d"),
         Field::new("keep", "Restore points to keep", Input::Number).value("7"),
+        Field::new("continuous", "Continuous", Input::Check)
+            .help("For a database: also save its log every 30 seconds, so that it can be restored to any second."),
         Field::new("credentials", "Credentials", Input::Lines).help("For SFTP, a private key. For S3, a credentials file."),
         Field::new("known-hosts", "Known hosts", Input::Lines).help("For SFTP, the host's lines of a known_hosts file."),
         line("s3-region", "S3 region").help("Such as eu-west-1. Default: the one that the server names."),
@@ -187,6 +189,8 @@ fn add(cx: &Context) -> Result<Change> {
     if let Some(keep) = option(cx, &mut change, "keep") {
         spec.keep = keep.parse().map_err(|_| Error::usage("the number of restore points must be a whole number"))?;
     }
+    spec.continuous = cx.flag("continuous");
+    change.command.extend(spec.continuous.then(|| "--continuous".to_owned()));
     let (region, lookup) = (option(cx, &mut change, "s3-region"), option(cx, &mut change, "s3-lookup"));
     add_s3_settings(&mut spec, region, lookup)?;
     let passphrase = cx.required("passphrase")?.trim();
@@ -237,6 +241,7 @@ fn add_credentials(spec: &mut Backup, credentials: &str, known_hosts: &str) -> R
 fn ask_restore(cx: &Context, replace: bool) -> Result<Prompt> {
     let mut fields = vec![
         line("point", "Restore point").value(cx.value("point")).help("Default: the newest."),
+        line("at", "Time").help("For a database with a continuous backup: a time in UTC, such as 2027-01-02 14:03, or latest."),
         line("only", "Only this object").help("Such as volume/data. A backup of the cluster needs this."),
         line("from", "From server").help("Needed only if several servers had the object."),
         line("server", "To server").help("Default: the object's current or last server."),
@@ -267,8 +272,27 @@ fn restore(cx: &Context, replace: bool) -> Result<Change> {
     for (flag, key) in [own, ("point", "point"), ("from", "from"), ("server", "server")] {
         body[key] = json!(option(cx, &mut change, flag));
     }
+    if let Some(moment) = parse_moment(cx.value("at"))? {
+        // The command would read a time without a zone in that of its machine.
+        let argument = if let Moment::Time(at) = moment { at.to_string() } else { "latest".to_owned() };
+        body["at"] = json!(moment);
+        change.command.extend(["--at".to_owned(), argument]);
+    }
     change.command.extend(replace.then(|| "--replace".to_owned()));
     Ok(Change { body, ..change })
+}
+
+/// Parses the time of a restore, unless it is empty. A time without a zone is in UTC, like those that the pages show.
+fn parse_moment(text: &str) -> Result<Option<Moment>> {
+    match text.trim().trim_end_matches(" UTC") {
+        "" => Ok(None),
+        "latest" => Ok(Some(Moment::Latest)),
+        time => {
+            let at = Timestamp::parse(time).or_else(|| Timestamp::parse(&format!("{time}Z")));
+            let invalid = || Error::usage("the time is not valid: write one such as 2027-01-02 14:03, or latest");
+            at.map(|at| Some(Moment::Time(at))).ok_or_else(invalid)
+        }
+    }
 }
 
 #[cfg(test)]
@@ -292,6 +316,15 @@ mod tests {
         let mut spec = Backup::new(Subject::Cluster, "/saved".to_owned());
         assert!(add_s3_settings(&mut spec, Some("eu-west-1"), None).is_err());
         assert!(add_s3_settings(&mut spec, None, None).is_ok());
+    }
+
+    #[test]
+    fn a_time_without_a_zone_is_in_utc() {
+        for text in ["2023-11-14 22:13", " 2023-11-14 22:13:00 UTC", "2023-11-14T23:13:00+01:00"] {
+            assert_eq!(parse_moment(text).unwrap(), Some(Moment::Time(Timestamp(1_699_999_980_000))), "{text}");
+        }
+        assert_eq!(["", "latest"].map(|text| parse_moment(text).unwrap()), [None, Some(Moment::Latest)]);
+        assert!(parse_moment("yesterday").is_err());
     }
 
     #[test]

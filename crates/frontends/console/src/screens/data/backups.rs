@@ -1,12 +1,14 @@
 //! Backups, with their outcomes and restore points.
 
-use api::backup::{BackupView, Point, STATUS, Status};
+use api::backup::{BackupView, Point, STATUS, Status, Subject, Window};
 use api::{Error, Result, Timestamp};
 use web::{Block, Notice, Page, Table, Text, Tone};
 
 use super::backup_actions::{ADD, DELETE, FORGET, PROVE, PRUNE, PURPOSE, REPAIR, REPLACE, RESTORE, RUN, path};
 use crate::context::{Context, search_field};
-use crate::screens::parts::{buttons, detail_page, facts, failure, link_button, named_link, note, notice, table_or, tabs, time};
+use crate::screens::parts::{
+    buttons, detail_page, facts, failure, link_button, named_link, note, notice, table_or, tabs, time, utc,
+};
 
 fn state(view: &BackupView) -> (Tone, &'static str) {
     let status = &view.status;
@@ -61,7 +63,10 @@ pub async fn show(cx: &Context) -> Result<Page> {
         // The points come from the repository, which is too slow to read for every update.
         page.is_static = true;
         let blocks = match cx.get::<Vec<Point>>(&path(name, "/points")).await {
-            Ok(all) => table_or(cx, points(cx, &all), note("No restore points yet", "Each run of the backup adds one.")),
+            Ok(all) => {
+                let table = table_or(cx, points(cx, &all), note("No restore points yet", "Each run of the backup adds one."));
+                windows(&all).into_iter().chain(table).collect()
+            }
             Err(error) => vec![Block::Notice(failure("The restore points cannot be read", &error))],
         };
         page.add("", blocks);
@@ -71,7 +76,7 @@ pub async fn show(cx: &Context) -> Result<Page> {
     let periods =
         [(view.keep, "newest"), (view.keep_daily, "daily"), (view.keep_weekly, "weekly"), (view.keep_monthly, "monthly")];
     let kept = Vec::from_iter(periods.iter().filter(|(count, _)| *count > 0).map(|(count, word)| format!("{count} {word}")));
-    let details = vec![
+    let mut details = vec![
         ("Subject", Text::plain(&view.subject)),
         ("Repository", Text::code(&view.to)),
         ("Saved", age(cx, view.status.saved)),
@@ -84,9 +89,26 @@ pub async fn show(cx: &Context) -> Result<Page> {
         ),
         ("Keeps", Text::Plain(kept.join(", "))),
     ];
+    details.extend(log_state(&view).map(|text| ("Continuous", text)));
     page.add("Details", vec![facts(details)]);
     page.add("Latest outcomes", outcomes(&view.status));
     Ok(page)
+}
+
+/// Describes how far a database's log is saved. Returns `None` for other subjects.
+fn log_state(view: &BackupView) -> Option<Text> {
+    let text = match view.status.log.as_ref().filter(|log| log.cursor.is_some()) {
+        Some(log) => format!("the log is saved up to {}", utc(log.until)),
+        None => "no log is being saved".to_owned(),
+    };
+    matches!(view.subject, Subject::Db(_)).then_some(Text::Plain(text))
+}
+
+/// Lists the times to which the saved log restores a database, if there are any.
+fn windows(all: &[Point]) -> Option<Block> {
+    let merged = Window::merge(all.iter().filter_map(|point| point.window).collect());
+    let lines = Vec::from_iter(merged.iter().map(|window| format!("From {} to {}", utc(window.from), utc(window.until))));
+    (!lines.is_empty()).then(|| notice(Tone::Good, "Restores any second", lines))
 }
 
 fn notices(cx: &Context, view: &BackupView) -> Vec<Block> {
