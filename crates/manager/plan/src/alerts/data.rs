@@ -1,21 +1,29 @@
-//! Detects backups that failed or are overdue, and replicas that are behind.
+//! Detects backups that failed, are overdue or are missing, and replicas that are behind.
 
 use super::{AlertKey, Detection, Inputs, Symptom};
+use crate::backup::contents::has_backup;
 use api::{
-    Name, Span, Timestamp,
+    ClusterState, Name, Span, Timestamp,
     alert::Condition,
-    backup::BackupView,
-    object::{ObjectKind, ObjectRef},
+    backup::{BackupView, Subject},
+    object::{ObjectKind, ObjectMeta, ObjectRef},
     problem::{Problem, ProblemCode},
     resource::{Db, Kind, Spec},
+    spec::JobSpec,
+    stack::StackOrigin,
     volume::Volume,
 };
 
 /// How long the first copy of a volume may take.
 const FIRST_COPY: Span = Span::seconds(3_600);
+/// How long a new application may lack its backups. Its first deployment adds them last.
+const FIRST_DEPLOYMENT: Span = Span::seconds(3_600);
+/// The annotation of an application's main job that records `--backup-to none`.
+const DECLINED_BACKUP: &str = "autopilot/backup-to";
 
 pub(super) fn detect(inputs: &Inputs<'_>, found: &mut Detection) {
     found.symptoms.extend(inputs.observed.backups.iter().filter_map(|view| backup(inputs, view)));
+    found.symptoms.extend(inputs.state.jobs.values().filter_map(|job| missing_backup(inputs.state, job, inputs.now)));
     found.symptoms.extend(inputs.state.volumes.values().filter_map(|one| volume(inputs, one)));
     for record in inputs.state.records.of_kind(Kind::Db) {
         if let Spec::Db(db) = &record.spec {
@@ -42,6 +50,31 @@ fn backup(inputs: &Inputs<'_>, BackupView { name, status, every, next, .. }: &Ba
         ..Symptom::new(format!("backup {name} {what}"), cause, format!("roost backup show {name}"))
     };
     Some((AlertKey::new(Condition::BackupFailed, ObjectRef::new(Kind::Backup, name)), symptom))
+}
+
+/// Reports an application whose data has no backup, although it has not declined them. Only an administrator's deployment adds one.
+fn missing_backup(state: &ClusterState, job: &JobSpec, now: Timestamp) -> Option<(AlertKey, Symptom)> {
+    let is_due = |main: &ObjectMeta| {
+        main.annotations.contains_key(StackOrigin::ANNOTATION)
+            && !main.annotations.contains_key(DECLINED_BACKUP)
+            && now.since(main.created) > FIRST_DEPLOYMENT
+    };
+    let main = state.metadata.get(&ObjectRef::new(ObjectKind::Job, &job.name).path()).filter(|main| is_due(main))?;
+    let stack = main.owner.as_ref().filter(|owner| owner.kind == ObjectKind::Stack && !has_backup(state, &Subject::Cluster))?;
+    let is_member = |db: &Name| {
+        let owner = state.metadata.get(&ObjectRef::new(Kind::Db, db).path()).and_then(|metadata| metadata.owner.as_ref());
+        owner.is_some_and(|owner| owner.kind == stack.kind && owner.name == stack.name)
+    };
+    let databases = state.records.of_kind(Kind::Db).filter(|db| is_member(&db.name)).map(|db| Subject::Db(db.name.clone()));
+    let saves_volumes = has_backup(state, &Subject::Job(job.name.clone()));
+    let volumes = job.template.volumes().filter(|_| !saves_volumes).map(|name| Subject::Volume(name.to_owned()));
+    let (unsaved, name) = (databases.chain(volumes).find(|subject| !has_backup(state, subject))?, &stack.name);
+    let symptom = Symptom::new(
+        format!("application {name} has data without a backup"),
+        format!("nothing saves {unsaved}, and only an administrator can add a backup"),
+        format!("roost autopilot --name {name}"),
+    );
+    Some((AlertKey::new(Condition::BackupFailed, ObjectRef::new(ObjectKind::Stack, name)), symptom))
 }
 
 /// Whether a backup has missed a whole interval.
@@ -95,6 +128,47 @@ fn database(inputs: &Inputs<'_>, name: &Name, db: &Db, found: &mut Detection) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use api::{
+        resource::Record,
+        spec::{ContainerTemplate, ImageRef, PodTemplate},
+    };
+    use serde_json::{Value, json};
+
+    const UID: &str = "00000000-0000-4000-8000-000000000001";
+
+    fn record(kind: &str, spec: &Value) -> Record {
+        let record = json!({"name": "shop-db", "generation": 1, "created": 0, "changed": 0, "kind": kind, "spec": spec});
+        api::json::from_value(record).unwrap()
+    }
+
+    /// Returns a cluster with the application `shop` and its database, whose main job has these annotations.
+    fn application(annotations: &Value) -> ClusterState {
+        let mut state = ClusterState::default();
+        state.records.insert(record("db", &json!({"engine": "mysql", "server": "s1"})).into());
+        for object in [ObjectRef::new(ObjectKind::Job, "shop"), ObjectRef::new(Kind::Db, "shop-db")] {
+            let metadata = json!({
+                "kind": object.kind, "project": "default", "name": object.name, "uid": UID, "generation": 1, "created": 0,
+                "annotations": annotations, "owner": {"kind": "stack", "name": "shop"},
+            });
+            state.metadata.insert(object.path(), api::json::from_value::<ObjectMeta>(metadata).unwrap().into());
+        }
+        state
+    }
+
+    #[test]
+    fn an_application_without_a_backup_is_reported_unless_it_has_declined_one() {
+        let name = Name::parse("job", "shop").unwrap();
+        let main = ContainerTemplate::new(name.clone(), ImageRef { name: "shop".to_owned(), digest: None });
+        let (job, late) = (JobSpec::new(name, PodTemplate::new(main), Timestamp(0)), Timestamp(2 * FIRST_DEPLOYMENT.0));
+        let mut state = application(&json!({"autopilot/source": "Dockerfile"}));
+        assert!(missing_backup(&state, &job, late).unwrap().1.cause.contains("db/shop-db"));
+        assert!(missing_backup(&state, &job, Timestamp(1)).is_none());
+        for other in [json!({}), json!({"autopilot/source": "Dockerfile", "autopilot/backup-to": "none"})] {
+            assert!(missing_backup(&application(&other), &job, late).is_none());
+        }
+        state.records.insert(record("backup", &json!({"subject": {"kind": "db", "name": "shop-db"}, "to": "/saved"})).into());
+        assert!(missing_backup(&state, &job, late).is_none());
+    }
 
     #[test]
     fn a_backup_is_overdue_after_two_intervals() {
