@@ -1,11 +1,13 @@
 //! Tests of continuous backups, with both engines and Debian's restic.
 
-use crate::{Login, TIMEOUT, assert_rejected, cluster, databases::is_replica_ready, file, ok, words};
+use crate::{Login, TIMEOUT, assert_rejected, cluster, file, ok, words};
 use api::backup::{BackupView, Status};
 use lab::{Lab, OUTSIDE, eventually};
 use std::fs;
 
 const ROWS: &str = "SELECT n FROM t ORDER BY n";
+/// How long after a shipment the cluster is lost. The next one starts after 30 seconds, so this is nearly the worst case.
+const UNSAVED_MILLIS: u64 = 28_000;
 /// An empty repository whose key is cheap to derive.
 const EMPTY_REPOSITORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/storage/backup/repository");
 
@@ -53,28 +55,27 @@ fn wait_until_saved(lab: &Lab, second: u64) {
 }
 
 #[test]
-#[ignore = "long: restores PostgreSQL several times, across a promotion and on a second cluster"]
+#[ignore = "long: restores PostgreSQL several times, across a fail-over and a switch, and on a second cluster"]
 fn postgresql_is_restored_to_the_second() {
     check_restores("postgresql", "postgresql");
 }
 
 #[test]
-#[ignore = "long: restores MariaDB several times, across a promotion and on a second cluster"]
+#[ignore = "long: restores MariaDB several times, across a fail-over and a switch, and on a second cluster"]
 fn mariadb_is_restored_to_the_second() {
     check_restores("mariadb", "mysql");
 }
 
 fn check_restores(app: &str, engine: &str) {
     let (lab, ann) = (&cluster(2, &[app]), login(engine));
-    ok(lab, &format!("adddb {engine} s2 ann shop -n db -p secret --replica s1"));
-    eventually(TIMEOUT, "the replica is ready", || is_replica_ready(lab));
+    ok(lab, &format!("adddb {engine} s2 ann shop -n db -p secret --replica s1 --failover auto"));
+    wait_until_synchronous(lab);
     ann.query(lab, "s1", "CREATE TABLE t (n INT PRIMARY KEY)");
     let too_early = insert(lab, ann, 1) - 1;
     add_backup(lab, EMPTY_REPOSITORY, "--continuous");
     let first = status(lab);
     assert!(first.proof.unwrap().summary.unwrap().contains("with the log up to"));
     let [two, three] = [2, 3].map(|row| insert(lab, ann, row));
-    assert_eq!(rows_at(lab, ann, two), "1 2");
     assert!(ok(lab, "backup show db").stdout.contains("restores any second from"));
     assert_rejected(
         lab,
@@ -86,50 +87,80 @@ fn check_restores(app: &str, engine: &str) {
         ],
     );
 
+    // The second switch returns to the former primary, which has rejoined with its data.
+    ok(lab, "db switch db");
     let four = insert(lab, ann, 4);
-    promote(lab, ann);
+    wait_until_synchronous(lab);
+    ok(lab, "db switch db");
+    wait_until_synchronous(lab);
     let five = insert(lab, ann, 5);
+    fail_over(lab);
+    let six = insert(lab, ann, 6);
     ann.query(lab, "s1", "DELETE FROM t");
-    assert_eq!([three, four, five].map(|at| rows_at(lab, ann, at)), ["1 2 3", "1 2 3 4", "1 2 3 4 5"]);
-    assert_eq!(status(lab).saved, first.saved, "the log alone has crossed the promotion");
+    assert_eq!([two, five].map(|at| rows_at(lab, ann, at)), ["1 2", "1 2 3 4 5"]);
+    assert_eq!(status(lab).saved, first.saved, "the log alone has crossed the switches and the fail-over");
 
-    check_replace(lab, ann, five);
-    let seven = insert(lab, ann, 7);
-    wait_until_saved(lab, seven);
-    assert!(base::env::now_millis() / 1000 <= seven + 60, "the loss of the cluster loses at most a minute");
-    ok(lab, "backup set db --pause");
-    check_new_cluster(&cluster(1, &[app]), ann, &file(lab, "repository"), four);
+    check_replace(lab, ann, six);
+    let times = lose_cluster(lab, ann);
+    check_new_cluster(&cluster(1, &[app]), ann, &file(lab, "repository"), &Lost { four, times });
 }
 
-/// Cuts the primary's power once the replica has four rows, and promotes the replica.
-fn promote(lab: &Lab, ann: Login<'_>) {
-    let replica = Login { instance: "db-replica", ..ann };
-    eventually(TIMEOUT, "the replica follows", || replica.client(lab, "s1", ROWS).run().text().ends_with('4'));
+fn wait_until_synchronous(lab: &Lab) {
+    eventually(TIMEOUT * 2, "the replica is synchronous", || lab.roost(&words("db switch db --dry-run")).code == 0);
+}
+
+/// Cuts the power of the primary's server s2, and waits until the replica has taken over and saved its log.
+fn fail_over(lab: &Lab) {
     lab.sandbox(&["kill", "s2"]).run().assert_code(0);
-    eventually(TIMEOUT, "s2 is lost", || lab.container("db").is_server_lost());
-    ok(lab, "db promote db");
+    wait_until_saved(lab, next_second());
+    assert_eq!(lab.container("db").server.unwrap().as_str(), "s1");
 }
 
-/// Replaces the database with its state at `five`. The log then has a gap, and gets a new restore point.
-fn check_replace(lab: &Lab, ann: Login<'_>, five: u64) {
+/// Replaces the database with its state at `six`. The log then has a gap, and gets a new restore point.
+fn check_replace(lab: &Lab, ann: Login<'_>, six: u64) {
     let before = status(lab).saved;
     ok(lab, "db stop db");
-    ok(lab, &format!("backup restore db --at {five} --replace"));
+    ok(lab, &format!("backup restore db --at {six} --replace"));
     ok(lab, "db start db");
-    assert_eq!(ann.query(lab, "s1", ROWS), "1\n2\n3\n4\n5");
+    assert_eq!(ann.query(lab, "s1", ROWS), "1\n2\n3\n4\n5\n6");
     eventually(TIMEOUT * 2, "a new restore point is proven", || {
         let now = status(lab);
         now.saved > before && now.proven > now.saved
     });
 }
 
-fn check_new_cluster(lab: &Lab, ann: Login<'_>, repository: &str, four: u64) {
+/// Commits the rows from 7 on, and cuts the power of the last server shortly before a shipment would have saved them. Returns the
+/// time of each commit in milliseconds. The first has been saved.
+fn lose_cluster(lab: &Lab, ann: Login<'_>) -> Vec<u64> {
+    let (mut times, mut saved) = (Vec::new(), None::<u64>);
+    while saved.is_none_or(|until| base::env::now_millis() < until + UNSAVED_MILLIS) {
+        ann.query(lab, "s1", &format!("INSERT INTO t VALUES ({})", 7 + times.len()));
+        times.push(base::env::now_millis());
+        assert!(base::env::now_millis() < times[0] + 120_000, "the log is not saved");
+        saved = saved.or_else(|| status(lab).log.map(|log| log.until.0).filter(|until| *until > times[0]));
+        next_second();
+    }
+    lab.sandbox(&["kill", "s1"]).run().assert_code(0);
+    times
+}
+
+/// What is known of a lost cluster: the second after row 4, and the result of [`lose_cluster`].
+struct Lost {
+    four: u64,
+    times: Vec<u64>,
+}
+
+fn check_new_cluster(lab: &Lab, ann: Login<'_>, repository: &str, lost: &Lost) {
     add_backup(lab, repository, "--paused");
     assert!(ok(lab, "backup show db").stdout.contains("restores any second from"));
     ok(lab, "backup restore db --at latest");
     ok(lab, &format!("adddb {} s1 ann shop -n db -p secret", ann.engine));
-    assert_eq!(ann.query(lab, "s1", ROWS), "1\n2\n3\n4\n5\n7");
-    assert_eq!(rows_at(lab, ann, four), "1 2 3 4");
+    let rows = Vec::from_iter(ann.query(lab, "s1", ROWS).lines().map(|row| row.parse::<usize>().unwrap()));
+    assert!(rows.len() >= 7 && rows.iter().copied().eq(1..=rows.len()), "{rows:?}");
+    let loss = lost.times.last().unwrap() - lost.times[rows.len() - 7];
+    eprintln!("{}: the loss of the cluster has lost the commits of {loss} ms", ann.engine);
+    assert!(loss <= 60_000);
+    assert_eq!(rows_at(lab, ann, lost.four), "1 2 3 4");
 }
 
 #[test]
