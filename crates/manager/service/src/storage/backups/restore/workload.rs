@@ -14,7 +14,7 @@ use crate::{
     },
 };
 use api::{
-    ClusterState, Error, Name, Result, Timestamp,
+    ClusterState, Name, Result, Timestamp,
     backup::{
         BackupRestore, Subject,
         contents::{Contents, Workload},
