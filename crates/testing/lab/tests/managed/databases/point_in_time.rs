@@ -68,7 +68,7 @@ fn mariadb_is_restored_to_the_second() {
 
 fn check_restores(app: &str, engine: &str) {
     let (lab, ann) = (&cluster(2, &[app]), login(engine));
-    ok(lab, &format!("adddb {engine} s2 ann shop -n db -p secret --replica s1 --failover auto"));
+    ok(lab, &format!("db add {engine} s2 ann shop -n db -p secret --replica s1 --failover auto"));
     wait_until_synchronous(lab);
     ann.query(lab, "s1", "CREATE TABLE t (n INT PRIMARY KEY)");
     let too_early = insert(lab, ann, 1) - 1;
@@ -109,17 +109,21 @@ fn wait_until_synchronous(lab: &Lab) {
     eventually(TIMEOUT * 2, "the replica is synchronous", || lab.roost(&words("db switch db --dry-run")).code == 0);
 }
 
-/// Cuts the power of the primary's server s2, and waits until the replica has taken over and saved its log.
+/// Cuts the power of the primary's server s2, and waits until the replica has taken over and saved its log. s2 then returns.
 fn fail_over(lab: &Lab) {
     lab.sandbox(&["kill", "s2"]).run().assert_code(0);
     wait_until_saved(lab, next_second());
     assert_eq!(lab.container("db").server.unwrap().as_str(), "s1");
+    lab.sandbox(&["start", "s2"]).run().assert_code(0);
 }
 
 /// Replaces the database with its state at `six`. The log then has a gap, and gets a new restore point.
 fn check_replace(lab: &Lab, ann: Login<'_>, six: u64) {
     let before = status(lab).saved;
-    ok(lab, "db stop db");
+    wait_until_synchronous(lab);
+    for line in ["db stop db", "db set db --failover manual", "db replica db none"] {
+        ok(lab, line);
+    }
     ok(lab, &format!("backup restore db --at {six} --replace"));
     ok(lab, "db start db");
     assert_eq!(ann.query(lab, "s1", ROWS), "1\n2\n3\n4\n5\n6");
@@ -127,9 +131,13 @@ fn check_replace(lab: &Lab, ann: Login<'_>, six: u64) {
         let now = status(lab);
         now.saved > before && now.proven > now.saved
     });
+    // The former replica's server still has the data from after the DELETE.
+    ok(lab, "db set db --failover auto");
+    wait_until_synchronous(lab);
+    assert_eq!(Login { instance: "db-replica", ..ann }.query(lab, "s1", ROWS), "1\n2\n3\n4\n5\n6");
 }
 
-/// Commits the rows from 7 on, and cuts the power of the last server shortly before a shipment would have saved them. Returns the
+/// Commits the rows from 7 on, and cuts the power of all servers shortly before a shipment would have saved them. Returns the
 /// time of each commit in milliseconds. The first has been saved.
 fn lose_cluster(lab: &Lab, ann: Login<'_>) -> Vec<u64> {
     let (mut times, mut saved) = (Vec::new(), None::<u64>);
@@ -140,7 +148,9 @@ fn lose_cluster(lab: &Lab, ann: Login<'_>) -> Vec<u64> {
         saved = saved.or_else(|| status(lab).log.map(|log| log.until.0).filter(|until| *until > times[0]));
         next_second();
     }
-    lab.sandbox(&["kill", "s1"]).run().assert_code(0);
+    for server in ["s1", "s2"] {
+        lab.sandbox(&["kill", server]).run().assert_code(0);
+    }
     times
 }
 
