@@ -8,19 +8,11 @@ use crate::{Login, TIMEOUT, ok, words};
 use api::cluster::server::Liveness;
 use base::env::now_millis;
 use lab::{Background, Lab, eventually};
-use std::{collections::BTreeSet, fs, thread::sleep, time::Duration};
+use std::{collections::BTreeSet, fs, net::Ipv4Addr, thread::sleep, time::Duration};
 
 /// How long a fault is held in which nothing may take over. It is three leases.
 const HOLD: Duration = Duration::from_secs(15);
-/// Writes rows from the number `$0` on until the file `$1` exists, and prints each acknowledged one as a [`Commit`]. `$2` is the DNS
-/// server, `$3` the client's command without its statement, and `$4` an expression that identifies the engine's container.
-const CLIENT: &str = r#"row=$0
-until [ -e "$1" ]; do
-    row=$((row + 1)) address=$(dig +short +time=1 +tries=1 "@$2" db.internal | grep '^[0-9.]*$') began=$(date +%s%3N)
-    [ -n "$address" ] && primary=$(echo "SELECT $4; INSERT INTO t VALUES ($row)" | timeout 5 env $3 -h "$address") &&
-        echo "$row $primary $began $(date +%s%3N)"
-    sleep 0.1
-done"#;
+const CLIENT: &str = include_str!("failover_client.py");
 
 #[derive(Clone, Copy, Debug)]
 enum Fault {
@@ -62,17 +54,11 @@ struct Commit {
 struct Clients(Vec<Background>);
 
 impl Clients {
-    fn start(lab: &Lab, engine: &str, round: usize) -> Self {
-        // The end of MariaDB's UUIDs is the container's MAC address, or else constant while the server runs.
-        let (command, identity) = if engine == "mysql" {
-            ("MYSQL_PWD=secret mysql --skip-reconnect -N -u ann -D shop", "CONCAT(@@server_id, '-', RIGHT(UUID(), 12))")
-        } else {
-            ("PGPASSWORD=secret psql -XqAtw -v ON_ERROR_STOP=1 -U ann -d shop", "host(inet_server_addr())")
-        };
-        let stop = lab.files().join(format!("stop-{round}")).display().to_string();
+    fn start(lab: &Lab, engine: &str, address: Ipv4Addr, round: usize) -> Self {
+        let (stop, address) = (lab.files().join(format!("stop-{round}")).display().to_string(), address.to_string());
         let start = |(index, server): (usize, &String)| {
-            let (first, resolver) = (((round * 10 + index) * 100_000).to_string(), lab.resolver(server).to_string());
-            lab.exec_on(server, &["sh", "-c", CLIENT, &first, &stop, &resolver, command, identity]).start()
+            let first = ((round * 10 + index) * 100_000).to_string();
+            lab.exec_on(server, &["/usr/bin/python3", "-c", CLIENT, engine, &address, &first, &stop]).start()
         };
         Self(lab.servers().iter().enumerate().map(start).collect())
     }
@@ -85,6 +71,15 @@ impl Clients {
     fn wait_for_commit(&self) {
         let now = now_millis();
         eventually(TIMEOUT * 2, "a row is acknowledged", || self.commits().iter().any(|commit| commit.began > now));
+    }
+
+    /// Waits until each client that has not lost its server has left the former primary, and commits again.
+    fn wait_for_each(&mut self) {
+        let now = now_millis();
+        for client in &mut self.0 {
+            let commits = |client: &Background| parse(&client.stdout()).iter().any(|commit| commit.began > now);
+            eventually(TIMEOUT, "every client commits again", || !client.is_running() || commits(client));
+        }
     }
 
     fn stop(self, lab: &Lab, round: usize) -> Vec<Commit> {
@@ -169,15 +164,17 @@ fn check_faults(engine: &str, app: &str, count: usize) {
         (Login { engine, instance: "db", user: "ann", password: "secret", database: "shop" }, Vec::new());
     ann.query(lab, "s1", "CREATE TABLE t (n BIGINT PRIMARY KEY)");
     wait_until_healed(lab);
+    let address = lab.dig("s1", "db.internal")[0];
     for (round, fault) in FAULTS.into_iter().cycle().take(count).enumerate() {
         if matches!(fault, Fault::ReadOnlyDisk) && server_of(lab, "db") != DATABASE_SERVER {
             ok(lab, "db switch db");
             wait_until_healed(lab);
         }
-        let clients = Clients::start(lab, engine, round);
+        let mut clients = Clients::start(lab, engine, address, round);
         clients.wait_for_commit();
         inject(lab, fault, &clients);
         wait_until_healed(lab);
+        clients.wait_for_each();
         let commits = clients.stop(lab, round);
         let times = Vec::from_iter(BTreeSet::from_iter(commits.iter().map(|commit| commit.ended)));
         eprintln!("{round} {fault:?}: writes paused for {:?} ms", times.windows(2).map(|pair| pair[1] - pair[0]).max());

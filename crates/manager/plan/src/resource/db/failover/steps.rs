@@ -77,6 +77,11 @@ pub enum Step {
 }
 
 impl Observation {
+    /// Whether a database's primary is frozen, as a backup does for a limited time. It is then not expected to answer.
+    pub fn is_frozen(state: &ClusterState, name: &Name) -> bool {
+        current_report(state, name).is_some_and(|report| report.phase == Phase::Frozen)
+    }
+
     /// Whether a database lacks a replica on a working server.
     pub fn is_alone(state: &ClusterState, db: &Db) -> bool {
         db.replica.as_ref().is_none_or(|server| !is_working(state, server))

@@ -114,6 +114,9 @@ impl Databases {
         }
         let is_linked = self.probe(&state, record, db).await;
         let state = self.cluster.state();
+        if Observation::is_frozen(&state, name) {
+            watch.silent = None;
+        }
         let seen = Observation {
             has_lease_ended: self.leases.remaining(name, db).is_none(),
             silent: track(&mut watch.silent, is_linked.is_none()),
