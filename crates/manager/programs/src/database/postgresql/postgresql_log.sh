@@ -70,10 +70,55 @@ join_segments() {
     chown -R postgres:postgres "$1"
 }
 
+# link_segments DIRECTORY: adds its segments to those that `dump_log` reads. pg_waldump follows only one timeline, so all links are named
+# after the first, and lead to the newest.
+link_segments() {
+    for segment in "$1"/????????????????????????; do
+        name=${segment##*/}
+        [ ! -e "$segment" ] || ln -sf "$segment" "$replaying/links/00000001${name#????????}"
+    done
+}
+
+# dump_log [OPTION...]: prints the records since the restore point's checkpoint. pg_waldump reports the end of the log as an error.
+dump_log() {
+    redo=$(LC_ALL=C pg_controldata "$data" | sed -n "s/^Latest checkpoint's REDO location: *//p")
+    first=$(LC_ALL=C pg_controldata "$data" | sed -n "s/^Latest checkpoint's REDO WAL file: *......../00000001/p")
+    for last in "$replaying"/links/*; do :; done
+    LC_ALL=C TZ=UTC0 pg_waldump -p "$replaying/links" -s "$redo" "$@" "$first" "${last##*/}" 2> /dev/null || true
+}
+
+# Prints the position of a record of `dump_log` as a number, or 0 for an empty line.
+record_position() {
+    lsn=$(printf '%s\n' "$1" | sed -n 's/, prev .*//; s/.*lsn: //p' | grep . || echo 0/0)
+    echo $(((0x${lsn%/*} << 32) + 0x${lsn#*/}))
+}
+
+# Prints the position after the last transaction that ended before the moment, or after the restore point's own log if that is later.
+# With a time as its target, the server would go on until the next commit. But DROP DATABASE and DROP TABLESPACE take effect before
+# theirs. Prints nothing if the log does not reach the moment or the restore point is past it, which the server then reports.
+find_target() {
+    rm -rf "$replaying/links"
+    mkdir "$replaying/links"
+    link_segments "$data/pg_wal"
+    consistent=$(record_position "$(dump_log | tail -n 1)")
+    link_segments "$replaying/segments"
+    around=$(dump_log -r Transaction | awk -v moment="$moment" '
+        /desc: (COMMIT|ABORT|PREPARE)/ && match($0, /[0-9]+-[0-9]+-[0-9]+ [0-9:]+\.[0-9]+ UTC/) {
+            if (substr($0, RSTART, 19) < moment) before = $0
+            else if (!/desc: PREPARE/) { print before; print; exit }
+        }')
+    before=$(record_position "$(printf '%s\n' "$around" | sed -n 1p)")
+    after=$(record_position "$(printf '%s\n' "$around" | sed -n 2p)")
+    [ "$consistent" -gt 0 ] && [ "$after" -gt "$consistent" ] || return 0
+    target=$(((before > consistent ? before : consistent) + 1))
+    printf '%X/%X\n' $((target >> 32)) $((target & 0xFFFFFFFF))
+}
+
 # The server deletes recovery.signal when it has reached the target. Without hot_standby, it answers only then.
 replay_log() {
     if [ ! -e "$shipments/joined" ]; then
         join_segments "$replaying/segments"
+        find_target > "$shipments/target"
         rm -f "$data/standby.signal"
         as_postgres touch "$data/recovery.signal"
         sync -f "$volume"
@@ -82,8 +127,10 @@ replay_log() {
     fi
     write_configuration "$data" "$settings/starting" /etc/roost /dev/shm/tls
     ln -sfn "$data" "$replaying/data"
+    target=recovery_target_time=$moment+00
+    [ ! -s "$shipments/target" ] || target=recovery_target_lsn=$(cat "$shipments/target")
     start_private "$replaying" -c fsync=on -c hot_standby=off -c archive_mode=off -c max_logical_replication_workers=0 \
-        -c restore_command="cp $replaying/segments/%f %p 2> /dev/null" -c recovery_target_time="$moment+00" \
+        -c restore_command="cp $replaying/segments/%f %p 2> /dev/null" -c "$target" \
         -c recovery_target_inclusive=off -c recovery_target_action=promote || give_up "$(server_errors | tail -n 8)"
     kill -INT "$server"
     wait "$server"

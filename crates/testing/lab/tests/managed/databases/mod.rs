@@ -1,6 +1,7 @@
 //! Runs the same lifecycle tests against MariaDB and PostgreSQL, using each engine's own client.
 
 pub mod clients;
+mod dropped;
 mod extensions;
 pub mod point_in_time;
 pub mod promotion;
