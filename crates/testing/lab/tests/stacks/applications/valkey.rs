@@ -24,4 +24,12 @@ fn valkey_needs_its_password_and_keeps_its_data() {
     change(lab, "autopilot --name shop --redeploy -y");
     eventually(TIMEOUT, "the new instance has the data", || client(&format!("-u {url} get cart")).trim() == "7");
     assert_eq!(ok(lab, "exec shop-valkey/1 -- valkey-cli get cart").text(), "7");
+
+    // A power cut can leave a part of a command, and zeros in place of the rest.
+    let tear = r"for log in /data/appendonlydir/*.incr.aof; do printf '*3\r\n$3\r\nSE' >> $log && truncate -s +70000 $log; done";
+    lab.ok(&["exec", "shop-valkey/1", "--", "sh", "-c", tear]);
+    for verb in ["kill", "start"] {
+        lab.sandbox(&[verb, "s1"]).run().assert_code(0);
+    }
+    eventually(TIMEOUT, "Valkey starts with a torn log", || client(&format!("-u {url} get cart")).trim() == "7");
 }
