@@ -17,6 +17,9 @@ rejoin() {
 start_failover() {
     if [ "$role" = primary ]; then
         cut -d ' ' -f 1,2 /etc/roost/commits > /dev/shm/commits
+        rm -f /dev/shm/probes /dev/shm/replies
+        mkfifo -m 600 /dev/shm/probes /dev/shm/replies
+        ( (exec 8>&- && keep_spare_session) &)
         serve_primary
     else
         serve_replica
@@ -26,22 +29,63 @@ start_failover() {
 commit_mode() { cut -d ' ' -f 2 /dev/shm/commits; }
 
 # follow_round ROUND MODE: makes commits wait for the replica or not, unless a later round has decided that.
-follow_round() {
+follow_round() (
     exec 6> /dev/shm/following
-    flock 6
-    read -r known _ < /dev/shm/commits
-    [ "$1" -gt "$known" ] || return 0
-    set_commit_mode "$2"
-    echo "$1 $2" > /dev/shm/commits.new
-    mv /dev/shm/commits.new /dev/shm/commits
+    flock 6 && read -r known _ < /dev/shm/commits || exit 1
+    [ "$1" -gt "$known" ] || exit 0
+    set_commit_mode "$2" && echo "$1 $2" > /dev/shm/commits.new && mv /dev/shm/commits.new /dev/shm/commits
+)
+
+probe() { follow_round "$@" && replica_progress; }
+
+# Holds one session for probes that get no connection. Clients use up all connections just when commits wait for a lost replica.
+keep_spare_session() {
+    until [ -e /dev/shm/ready ]; do sleep 0.2; done
+    use_admin_session
+    while :; do
+        # shellcheck disable=SC2094
+        answer_probes 4< /dev/shm/replies 5>&1 | open_session > /dev/shm/replies 2> /dev/null || sleep 0.5
+    done
+}
+
+# Answers each line ROUND MODE of /dev/shm/probes in /dev/shm/probed, until the session ends. An empty line only tests the session.
+# The round's lock is held here, so a probe that has timed out cannot undo a later round.
+answer_probes() {
+    sql() {
+        printf "%s;\nSELECT 'end';\n" "$2" >&5
+        while read -r line <&4; do
+            [ "$line" != end ] || return 0
+            echo "$line"
+        done
+        return 1
+    }
+    while sql -c 'SELECT 1' > /dev/null && read -r round wanted; do
+        [ -n "$round" ] || continue
+        probe "$round" "$wanted" > /dev/shm/probed.new && mv /dev/shm/probed.new /dev/shm/probed || return 1
+    done <> /dev/shm/probes
+    return 1
+}
+
+probe_in_spare_session() {
+    rm -f /dev/shm/probed
+    echo "$1 $2" 1<> /dev/shm/probes
+    for _ in $(seq 40); do
+        ! cat /dev/shm/probed 2> /dev/null || return 0
+        sleep 0.05
+    done
+    return 1
 }
 
 # standby ROUND MODE: follows a round, and prints `linked` if a replica acknowledges commits. One that has made no progress since
-# the previous call, although commits wait, does not count.
+# the previous call, although commits wait, does not count. A server that refuses a connection answers, but one that hangs does not.
 standby() {
     [ -e /dev/shm/ready ]
-    follow_round "$@"
-    now=$(replica_progress)
+    if now=$(probe "$@"); then
+        [ ! -p /dev/shm/probes ] || echo 1<> /dev/shm/probes
+    else
+        answers
+        now=$(probe_in_spare_session "$@")
+    fi
     before=$(cat /dev/shm/progress 2> /dev/null || true)
     echo "$now" > /dev/shm/progress
     case $now in

@@ -4,7 +4,8 @@ data=$volume/mysql
 sql() { mariadb --batch --skip-column-names --binary-mode --max-allowed-packet=1G "$@"; }
 # What is done this way does not reach the replica.
 unlogged() { sql --init-command='SET sql_log_bin = 0' "$@"; }
-answers() { sql -e 'DO 1' 2> /dev/null; }
+# Error 1040 says that all connections are in use, and is an answer too.
+answers() { said=$(sql -e 'DO 1' 2>&1) || case $said in *'ERROR 1040 '* | *'1040 - Too many connections'*) ;; *) return 1 ;; esac; }
 replica_says() { mariadb -e 'SHOW SLAVE STATUS\G' | sed -n "s/^ *$1: //p"; }
 
 prepare() {

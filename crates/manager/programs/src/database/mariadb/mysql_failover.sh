@@ -25,8 +25,23 @@ stop_primary() {
     exit
 }
 
-# Fails if commits still wait after five seconds, because the shutdown would wait with them.
-shut_down() { sql -e 'SET lock_wait_timeout = 5; SET GLOBAL read_only = 1; SHUTDOWN WAIT FOR ALL SLAVES'; }
+# Gives running writes a second. Fails if commits keep waiting for the replica, because the shutdown would wait with them.
+shut_down() {
+    shut_down_within 1 || { end_sessions && shut_down_within 2; }
+}
+
+shut_down_within() { sql -e "SET lock_wait_timeout = $1; SET GLOBAL read_only = 1; SHUTDOWN WAIT FOR ALL SLAVES"; }
+
+# Ends the clients' sessions, which rolls their writes back. Killing one that waits for the replica could acknowledge other commits, so
+# this first waits for all commits, and blocks new ones until the killed sessions are gone.
+end_sessions() {
+    sql --delimiter=// -e "SET lock_wait_timeout = 3// BACKUP STAGE START// BACKUP STAGE BLOCK_COMMIT//
+        FOR found IN (SELECT id FROM information_schema.processlist
+            WHERE id <> CONNECTION_ID() AND user NOT IN ('system user', 'roost_replica') AND command <> 'Daemon') DO
+            BEGIN DECLARE CONTINUE HANDLER FOR 1094 BEGIN END; KILL found.id; END;
+        END FOR//
+        WHILE EXISTS (SELECT 1 FROM information_schema.processlist WHERE command = 'Killed') DO DO SLEEP(0.02); END WHILE"
+}
 
 # A stopping replica first tries to reach its primary, which may be gone.
 serve_replica() {
@@ -41,6 +56,8 @@ admit_writes() {
     set_commit_mode "$(commit_mode)"
     sql -e 'SET GLOBAL read_only = 0'
 }
+
+open_session() { sql --unbuffered --skip-reconnect; }
 
 set_commit_mode() {
     enabled=1

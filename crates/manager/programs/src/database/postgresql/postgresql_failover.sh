@@ -10,9 +10,9 @@ turn_into_replica() {
 write_commit_mode() {
     name=roost_$term
     [ "$1" != alone ] || name=
-    echo "synchronous_standby_names = '$name'" > /dev/shm/commits.conf.new
-    chmod 644 /dev/shm/commits.conf.new
-    mv /dev/shm/commits.conf.new /dev/shm/commits.conf
+    echo "synchronous_standby_names = '$name'" > /dev/shm/commits.conf.new &&
+        chmod 644 /dev/shm/commits.conf.new &&
+        mv /dev/shm/commits.conf.new /dev/shm/commits.conf
 }
 
 serve_primary() {
@@ -25,10 +25,9 @@ serve_primary() {
 serve_replica() { serve_with "$settings/starting" /etc/roost; }
 admit_writes() { :; }
 
-set_commit_mode() {
-    write_commit_mode "$1"
-    sql -c 'SELECT pg_reload_conf()' > /dev/null
-}
+open_session() { sql; }
+
+set_commit_mode() { write_commit_mode "$1" && sql -c 'SELECT pg_reload_conf()' > /dev/null; }
 
 # Prints the position that the replica has flushed, or none, and then whether commits are waiting.
 replica_progress() {

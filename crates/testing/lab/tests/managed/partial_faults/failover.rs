@@ -188,6 +188,34 @@ fn check_faults(engine: &str, app: &str, count: usize) {
 }
 
 #[test]
+#[ignore = "long: switches MariaDB during a write, and then cuts the replica's power"]
+fn mariadb_switches_during_a_long_write_and_detaches_without_free_connections() {
+    let lab = &Lab::up(3);
+    lab.import_app_image("mariadb");
+    ok(lab, "db add mysql s2 ann shop -n db -p secret -a 10.0.0.0/16 --replica s3 --failover auto --set max_connections=10");
+    let ann = Login { engine: "mysql", instance: "db", user: "ann", password: "secret", database: "shop" };
+    ann.query(lab, "s1", "CREATE TABLE t (n INT)");
+    wait_until_healed(lab);
+    let _long = ann.client(lab, "s1", "INSERT INTO t SELECT SLEEP(600)").start();
+    let sleeping = "SELECT count(*) FROM information_schema.processlist WHERE state = 'User sleep'";
+    eventually(TIMEOUT, "the write runs", || ann.query(lab, "s1", sleeping) == "1");
+    ok(lab, "db switch db");
+    wait_until_healed(lab);
+    let files = ok(lab, "exec db-replica -- ls /var/lib/database").stdout + &ok(lab, "trash list").stdout;
+    assert!(!files.contains("before-"), "the former primary has kept its data: {files}");
+
+    // Root's sessions also take the one connection that the server reserves.
+    let hold = "for n in $(seq 12); do (until mariadb -e 'DO SLEEP(600)'; do sleep 0.2; done) & done 2>&1; wait";
+    let session = ann.client(lab, "s1", "SELECT 1;\nDO SLEEP(15);\nINSERT INTO t VALUES (1);\n").start();
+    eventually(TIMEOUT, "the session is open", || !session.stdout().is_empty());
+    let holders = lab.command(&["exec", "db", "--", "sh", "-c", hold]).start();
+    eventually(TIMEOUT, "the connections are used up", || holders.stdout().contains("Too many connections"));
+    lab.sandbox(&["kill", "s2"]).run().assert_code(0);
+    session.wait(TIMEOUT).assert_code(0);
+    assert_eq!(server_of(lab, "db"), "s3");
+}
+
+#[test]
 fn postgresql_loses_no_commit_in_a_power_cut() {
     check_faults("postgresql", "postgresql", 1);
 }
