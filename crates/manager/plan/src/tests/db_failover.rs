@@ -83,6 +83,17 @@ fn a_replica_is_replaced_only_while_the_primary_works() {
 }
 
 #[test]
+fn the_place_of_the_replica_is_kept_for_a_server_that_has_not_reported_since_its_return() {
+    let mut world = cluster("auto", Detached);
+    let alone = db_failover::with_replica(db(&world), None, world.now);
+    let seen = Observation { alone: Some(Span::seconds(30)), ..UNLINKED };
+    let is_replaced = |world: &World| db_failover::next_step(&world.state, &name("db"), &alone, &seen).is_some();
+    assert!(is_replaced(&world));
+    world.state.reports.remove(&name("s2"));
+    assert!(!is_replaced(&world));
+}
+
+#[test]
 fn nothing_renews_the_lease_while_the_replica_takes_over() {
     for (standby, renews, role) in [(Synchronous, true, Role::Copy), (TakingOver, false, Role::Pending)] {
         let world = cluster("auto", standby);

@@ -91,6 +91,8 @@ apply)
     [ ! -e /dev/shm/ready ] || apply_all
     ;;
 ready)
+    # Clients get the server as soon as it opens, and not only at the next check.
+    [ -e /dev/shm/ready ] || for _ in $(seq 25); do [ -e /dev/shm/ready ] || sleep 0.04; done
     [ -e /dev/shm/ready ] && answers
     ;;
 verify | restore | finish)

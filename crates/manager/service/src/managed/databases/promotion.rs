@@ -133,17 +133,19 @@ impl Databases {
     pub(crate) async fn check_promotion(&self, name: &Name, promotion: &Promotion) -> Result<()> {
         let checks = async {
             self.catch_up(name).await?;
-            if promotion.is_lost {
-                return Ok(());
-            }
-            let (replica, position) = (replica_name(name)?, self.primary_position(name, promotion).await?);
-            self.managed.run(&replica, "is_level", &position).await?.0.success_or(replica_behind_error(name))
+            if promotion.is_lost { Ok(()) } else { self.check_level(name, promotion).await }
         };
         timeout(CHECK_TIMEOUT, checks).await.unwrap_or_else(|_| {
             let error =
                 Error::conflict(format!("the replica of {name} is still applying what it has received, so nothing was changed"));
             Err(error.hint("repeat the command"))
         })
+    }
+
+    /// Refuses a replica that lacks transactions of the stopped primary. It must have applied what it received.
+    pub(super) async fn check_level(&self, name: &Name, promotion: &Promotion) -> Result<()> {
+        let (replica, position) = (replica_name(name)?, self.primary_position(name, promotion).await?);
+        self.managed.run(&replica, "is_level", &position).await?.0.success_or(replica_behind_error(name))
     }
 
     /// Downloads the file in which the stopped primary recorded its last transaction, as an archive.

@@ -182,10 +182,12 @@ fn replacement(state: &ClusterState, name: &Name, db: &Db, seen: &Observation) -
     is_due.then(|| replica_servers(state, name, db)).filter(|servers| !servers.is_empty())
 }
 
-/// Whether the former primary may be on a server that is away. No server that could take a replica has had the database then.
+/// Whether the former primary may be on a server that is away, or has not reported since its return. No server that could take a
+/// replica has had the database then.
 fn may_return(state: &ClusterState, name: &Name, db: &Db) -> bool {
     let volume = database_volume(name);
     let may_have_data = |server: &Name| state.reports.get(server).is_none_or(|report| report.usage.volumes.contains(&volume));
-    state.servers.keys().any(|server| state.liveness(server) != Liveness::Alive && may_have_data(server))
+    let is_away = |server: &Name| state.liveness(server) != Liveness::Alive || !state.reports.contains_key(server);
+    state.servers.keys().any(|server| is_away(server) && may_have_data(server))
         && !replica_servers(state, name, db).iter().any(may_have_data)
 }

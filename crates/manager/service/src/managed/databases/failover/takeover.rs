@@ -164,6 +164,6 @@ impl Databases {
         let (record, db) = taking_over(&state, name)?;
         let next = first_admitted(&state, &record, |state, next| db_failover::promoted(state, &db, true, next.changed))?;
         let promotion = Promotion::detect(&state, &next).filter(|promotion| !promotion.is_lost);
-        self.check_promotion(name, &promotion.ok_or_else(|| Error::unreachable(format!("{} cannot be asked", db.server)))?).await
+        self.check_level(name, &promotion.ok_or_else(|| Error::unreachable(format!("{} cannot be asked", db.server)))?).await
     }
 }
