@@ -16,7 +16,7 @@ use crate::{
 use ipnet::Ipv4Net;
 use model::{
     InstanceId,
-    assignment::StackRedirects,
+    assignment::{Route, StackRedirects},
     network::{
         dataplane::{Dataplane, PodLink},
         ipv6::Prefix,
@@ -43,8 +43,11 @@ pub struct Redirects {
 #[derive(Default, PartialEq, Eq)]
 struct Wanted {
     by_stack: StackRedirects,
-    /// The backend of each exclusive route that has one, by virtual address. The server's own rules would hide the address of a
-    /// client on the backend's bridge.
+    /// The backend of each exclusive route, by virtual address. The server's own rules would hide the address of a client on the
+    /// backend's bridge.
+    ///
+    /// An address without a backend leads to itself. The kernel stops translating a namespace's open connections when its last
+    /// rule is deleted.
     exclusive: BTreeMap<Ipv4Addr, Ipv4Addr>,
     /// The range and the IPv6 subnet of each network on the server.
     networks: Vec<(Ipv4Net, Option<Prefix>)>,
@@ -67,7 +70,8 @@ impl Redirects {
         let further = dataplane.segments.iter().map(|segment| (segment.range, segment.ipv6));
         let networks = further.chain([(dataplane.range, dataplane.ipv6)]).collect();
         let routes = dataplane.routes.iter().filter(|route| route.exclusive);
-        let exclusive = routes.filter_map(|route| Some((route.vip?, *route.targets.first()?.address.ip()))).collect();
+        let backend = |route: &Route| route.targets.first().map(|target| *target.address.ip()).or(route.vip);
+        let exclusive = routes.filter_map(|route| route.vip.zip(backend(route))).collect();
         let wanted = Wanted { by_stack: dataplane.redirects.clone(), exclusive, networks };
         let has_changed = wanted != self.wanted;
         self.wanted = wanted;
@@ -167,7 +171,7 @@ impl Wanted {
     /// Returns the backends of exclusive routes that the rules `former` do not lead to, by virtual address.
     fn new_backends(&self, former: &[Redirect]) -> BTreeMap<IpAddr, IpAddr> {
         let rules = self.translations(&self.exclusive).into_iter();
-        rules.filter(|rule| !former.contains(rule)).map(|rule| (rule.from, rule.to)).collect()
+        rules.filter(|rule| rule.from != rule.to && !former.contains(rule)).map(|rule| (rule.from, rule.to)).collect()
     }
 
     /// Returns the rules that lead each address to its target, also over IPv6.
@@ -199,7 +203,7 @@ mod tests {
         let (before, after) = (wanted("10.88.1.2"), wanted("10.88.2.2"));
         let former = before.translations(&before.exclusive);
         assert_eq!(former, [Redirect { from: [10, 88, 0, 9].into(), to: [10, 88, 1, 2].into(), port: None, masquerade: false }]);
-        assert!(before.new_backends(&former).is_empty());
+        assert!(before.new_backends(&former).is_empty() && wanted("10.88.0.9").new_backends(&former).is_empty());
         assert_eq!(after.new_backends(&former), BTreeMap::from([(IpAddr::from([10, 88, 0, 9]), IpAddr::from([10, 88, 2, 2]))]));
     }
 }

@@ -137,6 +137,8 @@ fn inject(lab: &Lab, fault: Fault, clients: &Clients) {
         Fault::ReadOnlyDisk => vec![Injection::ReadOnlyDisk.apply(lab)],
         Fault::Switch => {
             ok(lab, "db switch db");
+            let standby = &lab.json(&words("db list"))[0]["spec"]["history"]["standby"];
+            assert_eq!(standby["keeps_data"], true, "the former primary needs a fresh copy");
             Vec::new()
         }
     };
