@@ -94,6 +94,18 @@ fn the_place_of_the_replica_is_kept_for_a_server_that_has_not_reported_since_its
 }
 
 #[test]
+fn a_new_primary_does_not_wait_for_a_server_that_is_alive_and_receives_nothing() {
+    let mut world = cluster("auto", Synchronous);
+    assert!(db_failover::ignores_predecessor(&world.state, &name("db-replica"), &name("s2")));
+    assert!(!db_failover::ignores_predecessor(&world.state, &name("db"), &name("s1")));
+    assert!(!Observation::is_alone(&world.state, &name("db"), db(&world)));
+    Arc::make_mut(world.state.reports.get_mut(&name("s2")).unwrap()).instances.clear();
+    assert!(Observation::is_alone(&world.state, &name("db"), db(&world)));
+    let seen = Observation { alone: Some(Span::seconds(300)), unlinked: None, ..HEALTHY };
+    assert_eq!(step(&world, seen), Some(Step::Replace(vec![name("s3")])));
+}
+
+#[test]
 fn nothing_renews_the_lease_while_the_replica_takes_over() {
     for (standby, renews, role) in [(Synchronous, true, Role::Copy), (TakingOver, false, Role::Pending)] {
         let world = cluster("auto", standby);

@@ -56,7 +56,8 @@ start)
     # After a promotion the replica's container may still be shutting down. The server inherits the lock.
     exec 8> "$volume/lock"
     flock 8
-    rm -f /dev/shm/ready /dev/shm/commits /dev/shm/commits.conf /dev/shm/complete
+    rm -f /dev/shm/ready /dev/shm/commits /dev/shm/complete
+    : > /dev/shm/commits.conf
     chmod 755 "$volume"
     if [ "$role" = replica ] && is_automatic; then rejoin; fi
     if [ "$role" = replica ]; then set_aside; else rm -f "$volume/replica" && switch_data; fi

@@ -150,7 +150,8 @@ const TABLE: Table = Table {
         column("ENGINE", |row| or_dash(spec(row).map(|spec| spec.engine.as_str()))),
         column("SERVER", |row| or_dash(spec(row).map(|spec| &spec.server))),
         column("ADDRESS", |row| {
-            or_dash(spec(row).and_then(|spec| Some(format!("{}:{}", row.view.runs.first()?.address?, spec.engine.port()))))
+            let of_primary = row.view.runs.first().and_then(|run| run.address);
+            or_dash(spec(row).and_then(|spec| Some(format!("{}:{}", spec.history.address.or(of_primary)?, spec.engine.port()))))
         }),
         column("DATABASES", |row| join_cell(spec(row).iter().flat_map(|spec| &spec.databases))),
         column("USERS", |row| join_cell(spec(row).iter().flat_map(|spec| spec.users.keys()))),

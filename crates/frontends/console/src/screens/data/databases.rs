@@ -178,7 +178,8 @@ pub async fn show(cx: &Context) -> Result<Page> {
         page.add("", check(chain));
         return Ok(page);
     }
-    let address = view.runs.first().and_then(|run| run.address).map(|address| format!("{address}:{}", db.engine.port()));
+    let address = db.history.address.or_else(|| view.runs.first()?.address);
+    let address = address.map(|address| format!("{address}:{}", db.engine.port()));
     let details = vec![
         ("Engine", Text::plain(db.engine.as_str())),
         ("Image", Text::code(&db.image.name)),

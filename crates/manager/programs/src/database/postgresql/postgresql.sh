@@ -43,23 +43,21 @@ prepare() {
     sync "$volume"
 }
 
-# A replica cannot replay the log while one of these settings is lower than on the primary. Succeeds if one was.
-raise_limits() {
-    raised=1
+# A replica cannot replay the log while one of these settings is lower than on the primary. Prints the arguments that raise them.
+# They are in no file, where they would outlast a promotion.
+raised_limits() {
     for one in max_connections max_worker_processes max_wal_senders max_prepared_transactions max_locks_per_transaction; do
         name=$(echo $one | sed s/transaction/xact/)
         needed=$(LC_ALL=C pg_controldata "$data" | sed -n "s/^$name setting: *//p")
-        [ "$needed" -gt "$(as_postgres postgres -D "$data" -C $one)" ] || continue
-        echo "$one = '$needed'" >> "$data/postgresql.auto.conf"
-        raised=0
+        if [ "$needed" -gt "$(as_postgres postgres -D "$data" -C $one)" ]; then echo "--$one=$needed"; fi
     done
-    return $raised
 }
 
 # A replica that is away holds back up to 10 GB of the log, and cannot fill the primary's disk.
 serve() {
-    [ ! -e "$data/standby.signal" ] || raise_limits || true
+    { [ ! -e "$data/standby.signal" ] || raised_limits || true; } > /dev/shm/limits
     [ "$role" = primary ] || set -- -c "primary_conninfo=$source application_name=roost_$term" -c primary_slot_name=roost_replica
+    while read -r limit; do set -- "$@" "$limit"; done < /dev/shm/limits
     become_postgres postgres -D "$data" -c 'listen_addresses=0.0.0.0' -c hba_file=/etc/roost/pg_hba.conf -c max_slot_wal_keep_size=10GB \
         -c wal_retrieve_retry_interval=1s -c wal_receiver_timeout=10s -c wal_sender_timeout=10s "$@"
 }
@@ -69,7 +67,7 @@ become_primary() { sql -c 'SELECT pg_promote(true, 3600) WHERE pg_is_in_recovery
 # Replay pauses when the primary has raised a limit. The container starts again with the new one.
 become_replica() {
     (
-        until [ "$(sql -c 'SELECT pg_is_wal_replay_paused()')" = t ] && raise_limits; do sleep 5; done
+        until [ "$(sql -c 'SELECT pg_is_wal_replay_paused()')" = t ] && [ "$(raised_limits)" != "$(cat /dev/shm/limits)" ]; do sleep 5; done
         as_postgres pg_ctl -D "$data" stop
     ) &
 }
@@ -165,7 +163,9 @@ is_level() {
     state=$(LC_ALL=C pg_controldata /dev/shm/primary)
     [ "$(printf '%s\n' "$state" | sed -n 's/^Database cluster state: *//p')" = 'shut down' ] || return 1
     checkpoint=$(printf '%s\n' "$state" | sed -n 's/^Latest checkpoint location: *//p')
-    [ "$(sql -c "SELECT greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) >= '$checkpoint'")" = t ]
+    [ "$(sql -c "SELECT greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) >= '$checkpoint'")" = t ] || return 1
+    # The former primary can follow only a timeline that begins after its last record, which is that checkpoint.
+    ! is_automatic || reaches "pg_last_wal_replay_lsn() > '$checkpoint'"
 }
 
 dump() { as_postgres pg_dump --format=custom --dbname="$1"; }

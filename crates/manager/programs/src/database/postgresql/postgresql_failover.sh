@@ -44,14 +44,16 @@ require_waiting() {
 
 log_position() { sql -c 'SELECT pg_current_wal_flush_lsn()'; }
 
-# Succeeds if the replica has flushed a position within two seconds.
-has_position() {
+# Succeeds if a condition holds within two seconds.
+reaches() {
     for _ in 1 2 3 4 5 6 7 8 9 10; do
-        [ "$(sql -c "SELECT greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) >= '$1'")" != t ] || return 0
+        [ "$(sql -c "SELECT $1")" != t ] || return 0
         sleep 0.2
     done
     return 1
 }
+
+has_position() { reaches "greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) >= '$1'"; }
 
 # The replica flushes the log before it acknowledges it, so a restart loses nothing.
 is_complete() { [ -e /dev/shm/ready ] && [ "$(sql -c 'SELECT pg_is_in_recovery()')" = t ]; }

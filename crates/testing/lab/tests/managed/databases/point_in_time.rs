@@ -106,7 +106,7 @@ fn check_restores(app: &str, engine: &str) {
 }
 
 fn wait_until_synchronous(lab: &Lab) {
-    eventually(TIMEOUT * 2, "the replica is synchronous", || lab.roost(&words("db switch db --dry-run")).code == 0);
+    eventually(TIMEOUT * 2, "the replica is synchronous", || lab.roost(&words("db switch db --dry-run")).code == 2);
 }
 
 /// Cuts the power of the primary's server s2, and waits until the replica has taken over and saved its log. s2 then returns.

@@ -9,7 +9,7 @@ const RESET_DEADLINE: Duration = Duration::from_secs(30);
 /// Waits for the answer to a long query at the address `$0`, and then stores its own source address under the name `$1`.
 const CLIENT: &str = r#"export PGPASSWORD=secret PGCONNECT_TIMEOUT=3
 sql() { psql -XqAtw -h "$0" -U ann -d shop -c "$1"; }
-sql 'SELECT pg_sleep(600)' || echo failed
+sql 'SELECT pg_advisory_lock_shared(1), pg_sleep(600)' || echo failed
 for attempt in $(seq 20); do
     sql "INSERT INTO t VALUES ('$1', inet_client_addr())" && exit
     sleep 0.5
@@ -36,7 +36,7 @@ fn a_waiting_client_is_reset_and_commits_at_the_same_address() {
     let address = resolved[0].to_string();
     let in_pod = |name: &str| lab.command(&["exec", name, "--", "sh", "-c", CLIENT, &address, name]).start();
     let clients = [in_pod("far"), in_pod("near"), lab.exec_on("s1", &["sh", "-c", CLIENT, &address, "host"]).start()];
-    let waiting = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
+    let waiting = "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND objid = 1";
     eventually(TIMEOUT, "every query is in flight", || ann.query(lab, "s1", waiting) == "3");
 
     lab.sandbox(&["kill", "s2"]).run().assert_code(0);

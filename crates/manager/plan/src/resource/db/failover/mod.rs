@@ -69,12 +69,11 @@ pub(crate) fn assigned_leases(state: &ClusterState, server: &Name) -> BTreeMap<S
     automatic(state).filter_map(|(record, db)| assign(record, db)).collect()
 }
 
-/// Whether a container may be placed although a server cannot remove its predecessor. A former primary has lost its lease, and
-/// the primary ignores a former replica.
+/// Whether a container may be placed before a server has removed its predecessor, which it may be unable to do. A former primary
+/// has lost its lease, and the primary ignores a former replica.
 pub(crate) fn ignores_predecessor(state: &ClusterState, container: &Name, server: &Name) -> bool {
     let Some((Kind::Db, owner)) = state.owners.get(container) else { return false };
-    let is_stuck = state.liveness(server) == Liveness::AgentAway || state.disk_problem(server).is_some();
-    (is_stuck || is_shutting_down(state, server)) && automatic(state).any(|(record, _)| record.name == *owner)
+    automatic(state).any(|(record, db)| record.name == *owner && db.server != *server)
 }
 
 /// Whether a container takes the place of the database's other container in a switch that is proposed or stored. It adds nothing
@@ -93,10 +92,6 @@ pub(crate) fn inherits_place(state: &ClusterState, spec: &ContainerSpec) -> bool
     let limits = spec.template.containers.first().map(|main| &main.limits);
     let keeps_limits = limits.is_some_and(|own| own.memory == db.limits.memory && own.cpu == db.limits.cpu);
     keeps_limits && (is_stored || spec.server.as_ref() == other)
-}
-
-fn is_shutting_down(state: &ClusterState, server: &Name) -> bool {
-    state.reports.get(server).is_some_and(|report| report.is_shutting_down())
 }
 
 /// Validates a change of the mode or the replica, and chooses a replica for an instance that gets automatic fail-over.
@@ -128,14 +123,16 @@ pub(super) fn note_mode_change(spec: &mut Db, before: &Db) {
     }
 }
 
-/// Returns the servers that could get a database's replica, best first: one that has had the database, then one that is no
-/// worker, then the one with the most free disk space.
+/// Returns the servers that could get a database's replica, best first: one that has had the database, then one that is not
+/// the only manager, then one that is no worker, then the one with the most free disk space. A primary stops when it loses its
+/// replica and all managers at once.
 fn replica_servers(state: &ClusterState, name: &Name, db: &Db) -> Vec<Name> {
-    let volume = database_volume(name);
+    let (volume, has_one_manager) = (database_volume(name), state.managers().len() == 1);
     let ranked = state.servers.iter().filter_map(|(server, spec)| {
         let usage = &state.reports.get(server)?.usage;
         let is_open = *server != db.server && spec.is_schedulable() && is_working(state, server);
-        is_open.then(|| (Reverse((usage.volumes.contains(&volume), !spec.worker, usage.disk_free)), server))
+        let is_only_manager = has_one_manager && spec.manager;
+        is_open.then(|| (Reverse((usage.volumes.contains(&volume), !is_only_manager, !spec.worker, usage.disk_free)), server))
     });
     BTreeSet::from_iter(ranked).into_iter().map(|(_, server)| server.clone()).collect()
 }

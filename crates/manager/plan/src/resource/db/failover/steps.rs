@@ -1,6 +1,6 @@
 //! Chooses the next step for a database with automatic fail-over.
 
-use super::{automatic, is_disputed, is_shutting_down, is_synchronous, is_working, replica_servers};
+use super::{automatic, is_disputed, is_synchronous, is_working, replica_servers};
 use crate::resource::db::{current_report, is_ready, replica_name, upgrade::awaits_switch};
 use api::{
     ClusterState, Error, Name, Result, Span,
@@ -82,9 +82,11 @@ impl Observation {
         current_report(state, name).is_some_and(|report| report.phase == Phase::Frozen)
     }
 
-    /// Whether a database lacks a replica on a working server.
-    pub fn is_alone(state: &ClusterState, db: &Db) -> bool {
-        db.replica.as_ref().is_none_or(|server| !is_working(state, server))
+    /// Whether a database lacks a replica on a working server. A server that receives nothing seems to work, but does not report
+    /// the replica.
+    pub fn is_alone(state: &ClusterState, name: &Name, db: &Db) -> bool {
+        let is_reported = replica_name(name).is_ok_and(|replica| current_report(state, &replica).is_some());
+        db.replica.as_ref().is_none_or(|server| !is_working(state, server)) || !is_reported
     }
 }
 
@@ -142,8 +144,8 @@ pub(crate) fn successor<'a>(state: &'a ClusterState, name: &Name) -> Option<&'a 
 
 /// Whether a database's replica is ready, on a server that works and is not shutting down.
 pub(crate) fn has_ready_replica(state: &ClusterState, name: &Name, db: &Db) -> bool {
-    let stays = db.replica.as_ref().is_some_and(|server| !is_shutting_down(state, server));
-    stays && !Observation::is_alone(state, db) && replica_name(name).is_ok_and(|replica| is_ready(state, &replica))
+    let stays = db.replica.as_ref().and_then(|server| state.reports.get(server)).is_some_and(|report| !report.is_shutting_down());
+    stays && !Observation::is_alone(state, name, db) && replica_name(name).is_ok_and(|replica| is_ready(state, &replica))
 }
 
 /// Checks that a database's replica can take over now.
@@ -179,7 +181,9 @@ fn replacement(state: &ClusterState, name: &Name, db: &Db, seen: &Observation) -
                 || is_broken && has_ready_replica(state, name, db)
         }
     };
-    is_due.then(|| replica_servers(state, name, db)).filter(|servers| !servers.is_empty())
+    let mut servers = is_due.then(|| replica_servers(state, name, db))?;
+    servers.retain(|server| !is_overdue || db.replica.as_ref() != Some(server));
+    Some(servers).filter(|servers| !servers.is_empty())
 }
 
 /// Whether the former primary may be on a server that is away, or has not reported since its return. No server that could take a

@@ -121,7 +121,7 @@ impl Databases {
             has_lease_ended: self.leases.remaining(name, db).is_none(),
             silent: track(&mut watch.silent, is_linked.is_none()),
             unlinked: track(&mut watch.unlinked, is_linked == Some(false)),
-            alone: track(&mut watch.alone, Observation::is_alone(&state, db)),
+            alone: track(&mut watch.alone, Observation::is_alone(&state, name, db)),
         };
         if let Some(step) = db_failover::next_step(&state, name, db, &seen) {
             self.take_step(record, db, step).await?;
