@@ -58,9 +58,7 @@ fn replicate_databases(draft: &mut Draft, facts: &Facts) -> Vec<String> {
         if db.spec["failover"].is_null() {
             db.spec["failover"] = json!(Failover::Auto);
         }
-        if db.spec["failover"] != Failover::Manual.as_str() {
-            lines.push(format!("{} has a replica on another server, which takes over with every committed row", db.name));
-        }
+        lines.push(format!("{} has a replica on another server, which takes over with every committed row", db.name));
     }
     lines
 }

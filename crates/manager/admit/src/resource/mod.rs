@@ -60,6 +60,7 @@ pub fn check_without_trial(state: &ClusterState, record: &Record, now: Timestamp
 fn add_workloads(state: &ClusterState, record: &Record, now: Timestamp) -> Result<(ClusterState, Vec<Name>)> {
     let (own, before) = ((record.spec.kind(), record.name.clone()), state.records.get(record.spec.kind(), &record.name));
     check_wireguard_port(state, record)?;
+    check_replica_ports(state, record, before.map(|known| &known.spec))?;
     let state = &plan::with_renames(state, record)?;
     let expansion = plan::expand_record(state, record);
     let floating = record.spec.floating_ip().into_iter().flat_map(|vip| &vip.servers);
@@ -89,6 +90,18 @@ fn add_workloads(state: &ClusterState, record: &Record, now: Timestamp) -> Resul
     }
     expansion.forward.iter().try_for_each(|wanted| check_forward(state, &record.name, wanted))?;
     Ok((with_new, names))
+}
+
+/// Rejects a replica that could not take over, because a port of its database is taken on its server.
+fn check_replica_ports(state: &ClusterState, record: &Record, before: Option<&Spec>) -> Result<()> {
+    let claims = |spec: &Spec| match spec {
+        Spec::Db(db) if db.failover.is_automatic() => db.replica.clone().map(|server| (server, db.publish.clone())),
+        _ => None,
+    };
+    let Some((server, ports)) = claims(&record.spec).filter(|new| before.and_then(claims).as_ref() != Some(new)) else {
+        return Ok(());
+    };
+    check_ports_free(state, &ports, &record.name, PortScope::On(Some(&server)))
 }
 
 /// Rejects an encrypted network while WireGuard's port is published.

@@ -9,7 +9,7 @@ use api::{
     network::{dataplane::RESERVED_PORTS, wireguard},
     path::STORE_PORT,
     report::Phase,
-    resource::{Kind, NetworkType, Spec, Vservice},
+    resource::{Kind, NetworkType, Record, Spec, Vservice},
     spec::{FIRST_EPHEMERAL_PORT, PodTemplate, PortRange, Protocol, PublishedPort},
 };
 
@@ -113,7 +113,23 @@ fn workload_conflicts(state: &ClusterState, wanted: PortRange, requester: &Name,
         };
         out.push(Conflict { wanted, other, cause });
     }
+    out.extend(replica_conflicts(state, wanted, requester, reach));
     out
+}
+
+/// Returns the conflicts with databases that have automatic fail-over, which need their ports on the replica's server too. The
+/// scheduler does not know that, so a container without a server conflicts with them as well.
+fn replica_conflicts(state: &ClusterState, wanted: PortRange, requester: &Name, reach: PortScope<'_>) -> Vec<Conflict> {
+    let PortScope::On(server) = reach else { return Vec::new() };
+    let conflict = |record: &Record| {
+        let Spec::Db(db) = &record.spec else { return None };
+        let replica =
+            db.replica.as_ref().filter(|own| db.failover.is_automatic() && server.is_none_or(|server| server == *own))?;
+        let other = db.publish.iter().map(|port| port.host_ports()).find(|own| own.overlap(wanted).is_some())?;
+        let cause = format!("taken on {replica} by the replica of db {}:", requester.mention(record.name.as_str()));
+        Some(Conflict { wanted, other, cause })
+    };
+    state.records.of_kind(Kind::Db).filter(|record| record.name != *requester).filter_map(|record| conflict(record)).collect()
 }
 
 /// Whether Roost itself or a program on any server uses one of these ports.

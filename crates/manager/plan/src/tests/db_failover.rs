@@ -20,7 +20,7 @@ use api::{
 use serde_json::json;
 use std::sync::Arc;
 
-const HEALTHY: Observation = Observation { has_lease_ended: false, silent: None, unlinked: None, alone: None };
+const HEALTHY: Observation = Observation { has_lease_ended: false, silent: None, unlinked: None, stalled: None, alone: None };
 const LOST: Observation = Observation { has_lease_ended: true, silent: Some(Span::seconds(6)), ..HEALTHY };
 const UNLINKED: Observation = Observation { unlinked: Some(Span::seconds(3)), ..HEALTHY };
 
@@ -101,8 +101,23 @@ fn a_new_primary_does_not_wait_for_a_server_that_is_alive_and_receives_nothing()
     assert!(!Observation::is_alone(&world.state, &name("db"), db(&world)));
     Arc::make_mut(world.state.reports.get_mut(&name("s2")).unwrap()).instances.clear();
     assert!(Observation::is_alone(&world.state, &name("db"), db(&world)));
-    let seen = Observation { alone: Some(Span::seconds(300)), unlinked: None, ..HEALTHY };
+    let seen = Observation { alone: Some(Span::seconds(300)), ..HEALTHY };
     assert_eq!(step(&world, seen), Some(Step::Replace(vec![name("s3")])));
+}
+
+#[test]
+fn a_long_copy_does_not_count_as_a_broken_replica() {
+    let (world, long) = (cluster("auto", Detached), Some(Span::seconds(3_600)));
+    assert_eq!(step(&world, Observation { unlinked: long, ..HEALTHY }), None);
+    assert!(matches!(step(&world, Observation { unlinked: long, stalled: long, ..HEALTHY }), Some(Step::Replace(_))));
+}
+
+#[test]
+fn an_agent_of_an_earlier_release_gets_no_database_with_automatic_fail_over() {
+    let mut world = world("server s1 8G 4\nserver s2 8G 4\nsettle");
+    "0.2.0".clone_into(&mut Arc::make_mut(world.state.servers.get_mut(&name("s2")).unwrap()).facts.version);
+    let spec = json!({"engine": "mysql", "server": "s1", "replica": "s2", "failover": "auto", "image": {"name": "db"}});
+    assert!(put(&mut world, "db", "db", spec).unwrap_err().message.contains("on s2 is too old"));
 }
 
 #[test]

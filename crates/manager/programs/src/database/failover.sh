@@ -36,7 +36,8 @@ follow_round() (
     set_commit_mode "$2" && echo "$1 $2" > /dev/shm/commits.new && mv /dev/shm/commits.new /dev/shm/commits
 )
 
-probe() { follow_round "$@" && replica_progress; }
+# The spare session outlives a replica, so the term is read again.
+probe() { read -r _ term _ < /etc/roost/role && follow_round "$@" && replica_progress; }
 
 # Holds one session for probes that get no connection. Clients use up all connections just when commits wait for a lost replica.
 keep_spare_session() {
@@ -90,6 +91,7 @@ standby() {
     echo "$now" > /dev/shm/progress
     case $now in
     none*) echo unlinked ;;
+    behind*) echo behind ;;
     *waiting) if [ "$now" = "$before" ]; then echo unlinked; else echo linked; fi ;;
     *) echo linked ;;
     esac

@@ -142,7 +142,6 @@ impl JobRoutes {
         }
         // The kernel also forwards the ports of layer 4 load balancers.
         own.extend(state.forwards.values().filter(|forward| forward.is_on(server)).map(|forward| forward.route.clone()));
-        // These come last, because a database does not claim its ports on the replica's server.
         own.extend(self.databases.values().flat_map(|database| database.published_on(server)).cloned());
         if own.is_empty() && shared.local.is_empty() {
             return Arc::clone(&shared.routes);

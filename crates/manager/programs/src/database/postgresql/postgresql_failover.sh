@@ -29,11 +29,11 @@ open_session() { sql; }
 
 set_commit_mode() { write_commit_mode "$1" && sql -c 'SELECT pg_reload_conf()' > /dev/null; }
 
-# Prints the position that the replica has flushed, or none, and then whether commits are waiting.
+# Prints the position that the replica has flushed, `behind` while it catches up, or `none`, and then whether commits are waiting.
 replica_progress() {
-    sql -c "SELECT coalesce(max(flush_lsn::text), 'none')
+    sql -c "SELECT coalesce(max(CASE state WHEN 'streaming' THEN flush_lsn::text ELSE 'behind' END), 'none')
         || CASE WHEN EXISTS (SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep') THEN ' waiting' ELSE ' idle' END
-        FROM pg_stat_replication WHERE application_name = 'roost_$term' AND state = 'streaming'"
+        FROM pg_stat_replication WHERE application_name = 'roost_$term' AND state IN ('catchup', 'streaming')"
 }
 
 # Sessions wait only once the checkpointer has read the setting. It does that before it starts a checkpoint.

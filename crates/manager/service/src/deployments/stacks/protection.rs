@@ -15,7 +15,7 @@ use api::{
     ClusterState, Name, Result,
     backup::Subject,
     object::{ObjectKind, ObjectRef},
-    resource::{Backup, Db, Kind, Secret, Spec},
+    resource::{Backup, Db, Kind, Secret, Spec, db::Failover},
     stack::StackObject,
     volume::{Volume, request::VolumeSettings},
 };
@@ -59,13 +59,22 @@ fn keep_replica(name: &Name, wanted: &mut Db, present: &Db, basis: &Basis<'_, Db
     warnings
 }
 
-/// Keeps a database's automatic fail-over. Returns a warning if the spec asks for the manual mode.
+/// Keeps a database's automatic fail-over. Returns a warning if the spec asks for a weaker mode.
 fn keep_failover(name: &Name, wanted: &mut Db, present: &Db, basis: &Basis<'_, Db>) -> Option<String> {
-    let is_reduced = present.failover.is_automatic() && !wanted.failover.is_automatic();
+    let strength = |db: &Db| [db.failover.is_automatic(), db.failover == Failover::Strict];
+    let is_reduced = strength(wanted) < strength(present);
     (is_reduced && basis.is_stale(|old| old.failover == wanted.failover)).then(|| {
         wanted.failover = present.failover;
         format!("db {name} keeps its fail-over mode {}", present.failover.as_str())
     })
+}
+
+/// Keeps the default allow list of a database with automatic fail-over. A new one would follow the servers that it has moved to.
+fn keep_default_clients(wanted: &mut Db, present: &Db, basis: &Basis<'_, Db>) {
+    let is_default = |db: &Db| db.allow.is_empty() && db.clients.is_empty();
+    if present.failover.is_automatic() && is_default(wanted) && !basis.is_revision() && basis.is_stale(is_default) {
+        wanted.allow.clone_from(&present.allow);
+    }
 }
 
 /// Keeps a volume's copies, and on the way back also its snapshots. Returns a warning if the settings ask for fewer copies.
@@ -133,6 +142,7 @@ fn keep_protection(state: &ClusterState, item: &mut Item, declared: Option<&Item
                     let basis = Basis::new(purpose, declared.and_then(super::resource::as_db));
                     let mut warnings = keep_replica(&id.name, wanted, present, &basis);
                     warnings.extend(keep_failover(&id.name, wanted, present, &basis));
+                    keep_default_clients(wanted, present, &basis);
                     warnings
                 }
                 (Spec::Backup(wanted), Some(Spec::Backup(present))) => {
@@ -294,13 +304,26 @@ mod tests {
     #[test]
     fn only_a_changed_value_ends_automatic_fail_over() {
         let manual = db(("s1", Some("s2")));
-        let auto = Db { failover: api::resource::db::Failover::Auto, ..manual.clone() };
+        let auto = Db { failover: Failover::Auto, ..manual.clone() };
         for (basis, expected) in
             [(Basis::Revision, &auto), (Basis::Files(Some(&manual)), &auto), (Basis::Files(Some(&auto)), &manual)]
         {
             let mut wanted = manual.clone();
             let warning = keep_failover(&name(), &mut wanted, &auto, &basis);
             assert_eq!((&wanted, warning.is_some()), (expected, *expected == auto));
+        }
+        let (mut wanted, strict) = (auto.clone(), Db { failover: Failover::Strict, ..auto.clone() });
+        assert!(keep_failover(&name(), &mut wanted, &strict, &Basis::Files(Some(&auto))).is_some() && wanted == strict);
+    }
+
+    #[test]
+    fn the_default_allow_list_outlasts_a_fail_over_but_a_declared_one_can_be_removed() {
+        let default = Db { failover: Failover::Auto, ..db(("s1", None)) };
+        let present = Db { allow: vec!["10.0.1.0/24".parse().unwrap()], ..default.clone() };
+        for (declared, expected) in [(&default, &present), (&present, &default)] {
+            let mut wanted = default.clone();
+            keep_default_clients(&mut wanted, &present, &Basis::Files(Some(declared)));
+            assert_eq!(&wanted, expected);
         }
     }
 

@@ -95,6 +95,9 @@ impl Subject {
         if !has_same_settings(before, after) {
             return Some(Self::Settings(Fallback::of(before)));
         }
+        if before.failover != after.failover {
+            return Some(Self::StoredSettings);
+        }
         let has_same_clients = before.allow == after.allow && before.clients == after.clients;
         let has_same_databases = before.databases == after.databases && before.extensions == after.extensions;
         (!has_same_clients || before.users != after.users || !has_same_databases).then_some(Self::Access)

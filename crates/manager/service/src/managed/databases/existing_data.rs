@@ -10,16 +10,19 @@ pub fn check_existing_data(cached: &CachedState, name: &Name, before: Option<&Db
     let mut lines = if before.is_none() { check_new(name, db, &Leftovers::find(cached, name))? } else { Vec::new() };
     lines.extend(super::kept_users::describe(&cached.state, name, db));
     let added = db.replica.as_ref().filter(|_| before.is_none_or(|before| before.replica != db.replica));
-    lines.extend(added.and_then(|replica| replica_warning(&cached.state, name, replica)));
+    lines.extend(added.and_then(|replica| replica_warning(&cached.state, name, db, replica)));
     Ok(lines)
 }
 
-fn replica_warning(state: &ClusterState, name: &Name, replica: &Name) -> Option<SummaryLine> {
+fn replica_warning(state: &ClusterState, name: &Name, db: &Db, replica: &Name) -> Option<SummaryLine> {
     let volume = database_volume(name);
+    let fate = match db.failover.is_automatic() {
+        true => "moves that data to the trash once it is synchronous",
+        false => "keeps that data in the volume under a name that contains \"before\"",
+    };
     admit::volume::views_named(state, &volume).iter().any(|view| view.server.as_ref() == Some(replica)).then(|| {
         SummaryLine::warning(format!(
-            "{replica} has earlier data in volume {volume}. The replica starts with a fresh copy, and keeps that data in the \
-             volume under a name that contains \"before\""
+            "{replica} has earlier data in volume {volume}. The replica starts with a fresh copy, and {fate}"
         ))
     })
 }

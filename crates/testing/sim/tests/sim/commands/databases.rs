@@ -137,11 +137,23 @@ fn a_new_instance_gets_the_data_of_the_last_primary() {
 }
 
 #[test]
+fn the_published_ports_of_a_database_must_be_free_on_its_replicas_server() {
+    with_image(3, |lab| {
+        assert_says(lab, &format!("{ADD} --replica s2 --failover auto"), 0, "");
+        lab.ok(&words("run -d --name s2:other -p 3306:80 mariadb"));
+        fails(lab, "publish db 3306", 4, "taken on s2 by container other");
+        lab.ok(&words("publish db 3307:3306"));
+        fails(lab, "run -d --name s2:late -p 3307:80 mariadb", 4, "taken on s2 by the replica of db db");
+        lab.ok(&words("run -d --name s3:late -p 3307:80 mariadb"));
+    });
+}
+
+#[test]
 fn a_switch_needs_automatic_failover() {
     with_image(2, |lab| {
         assert_says(lab, ADD, 0, "");
         fails(lab, "db switch db", 4, "db has no synchronous replica");
-        assert_says(lab, "db set db --failover auto", 0, "");
+        assert_says(lab, "db set db --failover auto", 0, "restarting db");
         fails(lab, "db replica db none", 4, "needs its replica for automatic fail-over");
         fails(lab, "db set db rpl_semi_sync_master_timeout=1", 2, "a fail-over could lose commits");
         eventually(TIMEOUT * 6, "the replica is synchronous", || lab.roost(&words("db switch db --dry-run")).code == 2);

@@ -5,11 +5,11 @@
 
 mod steps;
 
-pub use steps::{Cause, Observation, Step, check_switch, next_step};
-pub(crate) use steps::{has_ready_replica, successor};
+pub(crate) use steps::successor;
+pub use steps::{Cause, Observation, Step, check_switch, has_ready_replica, next_step};
 
 use super::{replica_name, upgrade};
-use crate::storage::conflicts;
+use crate::{network::published_ports::ports_taken, storage::conflicts, workload::PortScope};
 use api::{
     ClusterState, Error, Name, Result, Span, Timestamp,
     cluster::{generations::ConflictSubject, server::Liveness},
@@ -94,13 +94,24 @@ pub(crate) fn inherits_place(state: &ClusterState, spec: &ContainerSpec) -> bool
     keeps_limits && (is_stored || spec.server.as_ref() == other)
 }
 
+/// Whether a server runs a release whose agent does not know the leases of databases.
+fn lacks_leases(state: &ClusterState, server: &Name) -> bool {
+    state.servers.get(server).is_some_and(|spec| ["0.1.", "0.2."].iter().any(|old| spec.facts.version.starts_with(old)))
+}
+
 /// Validates a change of the mode or the replica, and chooses a replica for an instance that gets automatic fail-over.
 pub(super) fn admit(state: &ClusterState, name: &Name, spec: &mut Db, before: Option<&Db>) -> Result<()> {
     let was_automatic = before.is_some_and(|before| before.failover.is_automatic());
     if before.is_some_and(|before| before.failover != spec.failover && before.upgrades.active().is_some()) {
         return Err(Error::conflict(format!("{name} is being upgraded")).hint("wait until that is done"));
     }
-    if !spec.failover.is_automatic() || spec.replica.is_some() {
+    if !spec.failover.is_automatic() {
+        return Ok(());
+    }
+    if let Some(server) = std::iter::once(&spec.server).chain(&spec.replica).find(|server| lacks_leases(state, server)) {
+        return Err(Error::conflict(format!("the Roost on {server} is too old for automatic fail-over: upgrade it first")));
+    }
+    if spec.replica.is_some() {
         return Ok(());
     }
     if !was_automatic {
@@ -130,7 +141,9 @@ fn replica_servers(state: &ClusterState, name: &Name, db: &Db) -> Vec<Name> {
     let (volume, has_one_manager) = (database_volume(name), state.managers().len() == 1);
     let ranked = state.servers.iter().filter_map(|(server, spec)| {
         let usage = &state.reports.get(server)?.usage;
-        let is_open = *server != db.server && spec.is_schedulable() && is_working(state, server);
+        let is_able =
+            !lacks_leases(state, server) && ports_taken(state, &db.publish, name, PortScope::On(Some(server))).is_empty();
+        let is_open = *server != db.server && spec.is_schedulable() && is_working(state, server) && is_able;
         let is_only_manager = has_one_manager && spec.manager;
         is_open.then(|| (Reverse((usage.volumes.contains(&volume), !is_only_manager, !spec.worker, usage.disk_free)), server))
     });

@@ -31,6 +31,8 @@ pub struct Observation {
     pub silent: Option<Span>,
     /// How long the primary has reported that no replica acknowledges its commits.
     pub unlinked: Option<Span>,
+    /// How long a ready replica has neither acknowledged commits nor been catching up.
+    pub stalled: Option<Span>,
     /// How long the instance has had no replica on a working server.
     pub alone: Option<Span>,
 }
@@ -143,7 +145,7 @@ pub(crate) fn successor<'a>(state: &'a ClusterState, name: &Name) -> Option<&'a 
 }
 
 /// Whether a database's replica is ready, on a server that works and is not shutting down.
-pub(crate) fn has_ready_replica(state: &ClusterState, name: &Name, db: &Db) -> bool {
+pub fn has_ready_replica(state: &ClusterState, name: &Name, db: &Db) -> bool {
     let stays = db.replica.as_ref().and_then(|server| state.reports.get(server)).is_some_and(|report| !report.is_shutting_down());
     stays && !Observation::is_alone(state, name, db) && replica_name(name).is_ok_and(|replica| is_ready(state, &replica))
 }
@@ -175,10 +177,8 @@ fn replacement(state: &ClusterState, name: &Name, db: &Db, seen: &Observation) -
         None => is_overdue || !may_return(state, name, db),
         Some(server) => {
             // A replica that runs and cannot follow, for example because the primary has dropped its log, needs a fresh copy.
-            let is_broken = db.standby().state == StandbyState::Detached && has_lasted(seen.unlinked, REPLACE_AFTER);
-            is_overdue
-                || state.servers.get(server).is_none_or(|spec| spec.draining)
-                || is_broken && has_ready_replica(state, name, db)
+            let is_broken = db.standby().state == StandbyState::Detached && has_lasted(seen.stalled, REPLACE_AFTER);
+            is_overdue || state.servers.get(server).is_none_or(|spec| spec.draining) || is_broken
         }
     };
     let mut servers = is_due.then(|| replica_servers(state, name, db))?;

@@ -47,6 +47,7 @@ pub struct Watch {
     subject: [u64; 2],
     silent: Option<Instant>,
     unlinked: Option<Instant>,
+    stalled: Option<Instant>,
     alone: Option<Instant>,
     is_retired: bool,
     retire_failed: Option<Instant>,
@@ -112,8 +113,9 @@ impl Databases {
         if db.standby().state == StandbyState::TakingOver {
             return self.resume_if_abandoned(record).await.map(|()| Some(ALERT_INTERVAL));
         }
-        let is_linked = self.probe(&state, record, db).await;
-        let state = self.cluster.state();
+        let answer = self.probe(&state, record, db).await;
+        let (is_linked, state) = (answer.as_deref().map(|answer| answer == "linked"), self.cluster.state());
+        let is_stalled = answer.as_deref() == Some("unlinked") && db_failover::has_ready_replica(&state, name, db);
         if Observation::is_frozen(&state, name) {
             watch.silent = None;
         }
@@ -121,6 +123,7 @@ impl Databases {
             has_lease_ended: self.leases.remaining(name, db).is_none(),
             silent: track(&mut watch.silent, is_linked.is_none()),
             unlinked: track(&mut watch.unlinked, is_linked == Some(false)),
+            stalled: track(&mut watch.stalled, is_stalled),
             alone: track(&mut watch.alone, Observation::is_alone(&state, name, db)),
         };
         if let Some(step) = db_failover::next_step(&state, name, db, &seen) {
@@ -134,15 +137,14 @@ impl Databases {
         Ok(Some(self.leases.remaining(name, db).map_or(pause, |left| pause.min(left.duration()))))
     }
 
-    /// Tells the primary the current round, and returns whether a replica acknowledges its commits. Returns `None` if it does not
-    /// answer.
-    async fn probe(&self, state: &ClusterState, record: &Record, db: &Db) -> Option<bool> {
+    /// Tells the primary the current round, and returns `linked` if a replica acknowledges its commits, `behind` if one is catching
+    /// up, or else `unlinked`. Returns `None` if the primary does not answer.
+    async fn probe(&self, state: &ClusterState, record: &Record, db: &Db) -> Option<String> {
         if db.stopped || state.liveness(&db.server) != Liveness::Alive {
             return None;
         }
         let round = record.changed.0.to_string();
-        let answer = self.ask(&record.name, &["standby", &round, programs::database::commit_mode(db)], PROBE_TIMEOUT).await;
-        Some(answer.ok()? == "linked")
+        self.ask(&record.name, &["standby", &round, programs::database::commit_mode(db)], PROBE_TIMEOUT).await.ok()
     }
 
     async fn take_step(&self, record: &Record, db: &Db, step: Step) -> Result<()> {

@@ -71,7 +71,8 @@ impl Databases {
         let db = find_db(&state, name)?;
         let to = db.replica.as_ref().ok_or_else(|| Error::conflict(format!("{name} has no replica")))?;
         first_admitted(&state, record, |state, next| db_failover::promoted(state, db, false, next.changed))?;
-        if cause == Cause::LeaseEnded && self.lease_on(to, name).await?.promised.0 > 0 {
+        // Whatever the cause, the primary is not stopped for a replica whose agent does not answer.
+        if self.lease_on(to, name).await?.promised.0 > 0 && cause == Cause::LeaseEnded {
             return Err(Error::conflict(format!("the primary of {name} has its lease from {to}")));
         }
         let incomplete = |_| Error::conflict(format!("the replica of {name} has not caught up since it last started"));

@@ -128,6 +128,9 @@ pub fn stopped(state: &ClusterState, target: &Subject, deliveries: &[Delivery]) 
     });
     let Some((owner, at)) = user else { return Ok(()) };
     let error = Error::conflict(format!("{} is running: stop it first", owner.instance_name(at)));
-    let is_job = matches!(owner, Owner::Job(_));
-    Err(if is_job { error.hint(format!("to stop all its instances: roost job stop {}", owner.name())) } else { error })
+    Err(match owner {
+        Owner::Job(name) => error.hint(format!("to stop all its instances: roost job stop {name}")),
+        Owner::Container(name) if contents::database(state, name).is_some() => error.hint(format!("roost db stop {name}")),
+        Owner::Container(_) => error,
+    })
 }
