@@ -33,7 +33,7 @@ fn a_branch_gets_a_copy_of_the_data_and_no_secret_and_goes_with_the_branch() {
     eventually(TIMEOUT, "both backups are proven", || {
         lab.get::<Vec<api::backup::BackupView>>(&words("backup list")).into_iter().filter(is_proven).count() == 2
     });
-    change(lab, "backup run shop-db");
+    eventually(TIMEOUT, "the backup is free for another run", || lab.roost(&words("backup run shop-db")).code == 0);
     ok(lab, "stack git shop --previews http://preview.test --preview-data backup --preview-env MAP_KEY");
 
     source.token = ok(lab, "token create --stack shop").text().to_owned();
