@@ -39,12 +39,14 @@ struct Visits {
 }
 
 impl Visits {
-    /// Requests the page, like a browser that has a DNS record for each server. Fails if the count has lost a visit.
-    fn visit(&self, lab: &Lab, addresses: &str) {
+    /// Requests the page, and returns whether it came. Fails if the count has lost a visit.
+    fn visit(&self, lab: &Lab, address: &str) -> bool {
         let (answered, highest) = (self.answers.load(SeqCst), self.highest.load(SeqCst));
-        let line = format!("curl -sf -m 5 --connect-timeout 2 --noproxy * --resolve shop.test:80:{addresses} http://shop.test/");
+        let line = format!("curl -sf -m 5 --connect-timeout 2 --noproxy * --resolve shop.test:80:{address} http://shop.test/");
         let page = lab.exec_on(OUTSIDE, &words(&line)).run();
-        let Some(count) = page.text().strip_prefix("Hello, visitor ").and_then(|count| count.parse::<u64>().ok()) else { return };
+        let Some(count) = page.text().strip_prefix("Hello, visitor ").and_then(|count| count.parse::<u64>().ok()) else {
+            return false;
+        };
         // The application commits before it answers, so every earlier answer stands for a row that must still exist.
         assert!(
             count > highest.max(answered),
@@ -52,12 +54,14 @@ impl Visits {
         );
         self.highest.fetch_max(count, SeqCst);
         self.answers.fetch_add(1, SeqCst);
+        true
     }
 
-    fn keep_visiting(&self, lab: &Lab, addresses: &str) {
-        let _end = End(self);
+    /// Visits like a browser that has a DNS record for each server: it stays with one until that fails.
+    fn keep_visiting(&self, lab: &Lab, addresses: &[String]) {
+        let (_end, mut failures) = (End(self), 0);
         for _ in (0..REQUESTS_MAX).take_while(|_| !self.is_over.load(SeqCst)) {
-            self.visit(lab, addresses);
+            failures += usize::from(!self.visit(lab, &addresses[failures % addresses.len()]));
             thread::sleep(PAUSE);
         }
     }
@@ -106,7 +110,7 @@ fn the_tutorials_application_survives_the_loss_of_each_server() {
 
     let entrances = lab.json(&words("webserver list"))[0]["spec"]["servers"].clone();
     let address = |server: &serde_json::Value| lab.address(server.as_str().unwrap()).to_string();
-    let addresses = Vec::from_iter(entrances.as_array().unwrap().iter().map(address)).join(",");
+    let addresses = Vec::from_iter(entrances.as_array().unwrap().iter().map(address));
     let visits = Visits::default();
     thread::scope(|scope| {
         let _end = End(&visits);
