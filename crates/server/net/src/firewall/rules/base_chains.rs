@@ -37,7 +37,8 @@ impl TableConfig {
     }
 
     /// Renders the DNAT chains `arrive` and `depart`. They forward published ports to pods, except for queries to the DNS server
-    /// on the bridge. Packets that other machines send to 127.0.0.1 are not forwarded.
+    /// on the bridge. Packets that other machines send to 127.0.0.1 are not forwarded. The server's own connections to a virtual
+    /// address without a backend are refused, like those of pods.
     pub(super) fn dnat_chains(&self) -> String {
         let to_routes = format!(
             "ip daddr {} meta l4proto {{ tcp, udp }} th dport 53 accept
@@ -55,6 +56,7 @@ impl TableConfig {
   chain depart {{
     type nat hook output priority -100; policy accept;
     {to_routes}
+    ip daddr . meta l4proto . th dport @vacant jump refuse
   }}
 "
         )

@@ -48,4 +48,8 @@ fn a_waiting_client_is_reset_and_commits_at_the_same_address() {
     let sources = ann.query(lab, "s1", "SELECT client, host(source) FROM t ORDER BY client");
     assert_eq!(sources, format!("far|{far}\nhost|10.0.1.0\nnear|{near}"));
     assert_eq!(lab.dig("s1", "db.internal"), resolved);
+
+    ok(lab, "db stop db");
+    let attempt = || lab.exec_on("s1", &["env", "PGCONNECT_TIMEOUT=2", "psql", "-w", "-h", &address]).run();
+    eventually(TIMEOUT, "the address refuses the server's connections", || attempt().stderr.contains("Connection refused"));
 }
