@@ -132,7 +132,7 @@ impl Autopilot {
         let facts = self.cluster_facts(actor, name, false).await?;
         let may_back_up = facts.may_back_up;
         match Box::pin(self.apply_commit(target, request.clone(), facts)).await {
-            // Nobody has asked for these backups, so servers without restic must not keep the application from running.
+            // Autopilot adds these backups by default, so a server without restic must not fail the deployment.
             Err(error)
                 if may_back_up && error.part.as_ref().and_then(|part| part.kind.as_deref()) == Some(Kind::Backup.as_str()) =>
             {

@@ -35,7 +35,7 @@ fn next_second() -> u64 {
     next
 }
 
-/// Commits a row, and returns the second after it.
+/// Commits a row, and returns the Unix time of the first whole second after the commit.
 fn insert(lab: &Lab, ann: Login<'_>, row: u32) -> u64 {
     ann.query(lab, "s1", &format!("INSERT INTO t VALUES ({row})"));
     next_second()

@@ -30,7 +30,7 @@ fn write_application(lab: &Lab) -> String {
     folder.display().to_string()
 }
 
-/// What the visitors have been told.
+/// The number of pages that the visitors have received, and the highest count on them.
 #[derive(Default)]
 struct Visits {
     answers: AtomicU64,

@@ -30,7 +30,7 @@ pub struct Installer<'a> {
     pub job: &'a BackupContext,
     pub ctx: &'a Context<Work>,
     pub point: &'a Point,
-    /// The second up to which a database's log is replayed.
+    /// The time at which the replay of a database's transaction log stops.
     pub at: Option<Timestamp>,
     /// The part of the restore that is not yet installed.
     pub rest: WorkloadRestore,

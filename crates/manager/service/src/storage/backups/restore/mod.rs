@@ -44,7 +44,7 @@ pub struct Restore {
     /// Later restores then need no `--point`.
     #[serde(default)]
     settles: bool,
-    /// The second up to which a database's log is replayed.
+    /// The time at which the replay of a database's transaction log stops.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     at: Option<Timestamp>,
     /// The instance that replays that log, if the restore creates it.

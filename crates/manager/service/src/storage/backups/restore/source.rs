@@ -21,7 +21,7 @@ use plan::backup::{
 /// A restore point and the object to restore from it.
 pub struct Source {
     pub point: Point,
-    /// The second up to which a database's log is replayed.
+    /// The time at which the replay of a database's transaction log stops.
     pub at: Option<Timestamp>,
     pub subject: Subject,
     /// The contents of each server's restic snapshot. With `--from`, only those of the server that it names.
