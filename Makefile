@@ -45,6 +45,9 @@ LONG = $(LOCKED) --profile long --workspace --run-ignored $(if $(ALL),all,only) 
 # By default the crate getrandom finds its system call with dlsym, which fails in a static binary. It then waits for /dev/random,
 # which can take many minutes on a virtual machine without a source of entropy. dist/build-arm64 has the same flags.
 STATIC := -C target-feature=+crt-static --cfg getrandom_backend="linux_getrandom"
+# Code at a fixed address is smaller, and starts without relocations. Frame pointers shorten the unwind tables, which only
+# functions that can panic need.
+STATIC += -C relocation-model=static -C force-frame-pointers=yes -C force-unwind-tables=no
 # Rust's own linker, the default on x86-64, can merge identical functions.
 MERGE := $(if $(and $(findstring x86_64,$(TRIPLE)),$(wildcard $(shell rustc --print target-libdir 2>/dev/null)/../bin/gcc-ld)),-C link-arg=-Wl$(COMMA)--icf=all)
 # Kubernetes' programs come from conda-forge, unless ROOST_KUBE_TOOLS names a directory that has them.
@@ -94,8 +97,7 @@ target-dir:
 # time.
 build: ## Build the static release binary
 	@.ci/packages packages.txt Building
-	RUSTFLAGS='$(STATIC)' cargo rustc --release $(LOCKED) --package roost --bin roost --target $(TRIPLE) -- \
-		-C relocation-model=static $(MERGE)
+	RUSTFLAGS='$(STATIC)' cargo rustc --release $(LOCKED) --package roost --bin roost --target $(TRIPLE) -- $(MERGE)
 	@if ldd $(RELEASE) 2>&1 | grep -F '=>'; then echo "$(RELEASE) needs the libraries above: it should be static" >&2 && exit 1; fi
 	@echo "$(RELEASE): static, $$(du -h $(RELEASE) | cut -f1)"
 
