@@ -57,7 +57,8 @@ pub async fn confirm(client: &Client, name: &Name, subject: Subject) -> Result<V
     }
 }
 
-/// Waits until an operation on an instance has ended, and prints its first progress message. Ctrl-C does not cancel it.
+/// Waits until an operation on an instance has ended, and prints its first progress message and its warnings.
+/// Ctrl-C does not cancel it.
 pub async fn follow(client: &Client, name: &Name, id: &str) -> Result<OperationResult> {
     let (path, is_noted) = (format!("{}?watch=true", operation::path_of(id)), Cell::new(false));
     let evaluate = |view: &OperationView| {
@@ -69,11 +70,12 @@ pub async fn follow(client: &Client, name: &Name, id: &str) -> Result<OperationR
         }
         WaitState::Pending { done: 0, total: 1, message: format!("{name} is applying the change") }
     };
-    match progress::wait_until(client, WaitOptions { name: name.as_str(), path: &path, timeout: FOLLOW_TIMEOUT }, evaluate)
-        .await?
-    {
-        (Some(ended), _) => operation::result_of(&ended),
+    let options = WaitOptions { name: name.as_str(), path: &path, timeout: FOLLOW_TIMEOUT };
+    let result = match progress::wait_until(client, options, evaluate).await? {
+        (Some(ended), _) => operation::result_of(&ended)?,
         // A manager that shuts down ends its streams.
-        (None, _) => operation::outcome(client, id).await,
-    }
+        (None, _) => operation::outcome(client, id).await?,
+    };
+    result.warnings.iter().for_each(|line| message::note(&format!("warning: {line}")));
+    Ok(result)
 }

@@ -4,6 +4,7 @@
 use super::{Stacks, documents::MANIFEST};
 use crate::{
     kubernetes::manifests::declared,
+    managed::databases::{self, SYNCHRONOUS_GRACE},
     state::{
         updates::{Interest, Updates},
         view,
@@ -34,8 +35,6 @@ const PLANNING_GRACE: Duration = Duration::from_secs(1);
 const NEW_JOB_MONITOR: Span = Span::millis(200);
 /// How long the new job of a manifest may fail. Manifests have no start order, so a program may exit until another one is ready.
 const MANIFEST_START_GRACE: Duration = Duration::from_secs(2 * 60);
-/// How long a change waits for a running replica to become synchronous. The change then continues, and an alert reports the replica.
-const SYNCHRONOUS_GRACE: Span = Span::seconds(30);
 /// The number of pending objects that the progress names.
 const NAMED_MAX: usize = 3;
 
@@ -165,7 +164,7 @@ pub(super) fn is_serving(state: &ClusterState, name: &Name) -> bool {
 /// ready for its monitor time. A database's replica gets time to become synchronous.
 fn monitored_status(cached: &CachedState, awaited: &mut Awaited) -> Verdict {
     let (current, since) = (status(cached, awaited), awaited.ready_since.take());
-    if current.is_ready() && awaits_standby(&cached.state, &awaited.object) {
+    if current.is_ready() && standby_warning(&cached.state, awaited).is_some() {
         let is_due = awaited.ready_since.insert(since.unwrap_or_else(base::env::timer)).elapsed() >= SYNCHRONOUS_GRACE.duration();
         return if is_due { current } else { Verdict::pending("its replica is not synchronous yet", Some(SYNCHRONOUS_GRACE)) };
     }
@@ -190,11 +189,10 @@ fn monitored_status(cached: &CachedState, awaited: &mut Awaited) -> Verdict {
     }
 }
 
-/// Whether the object is a running database with automatic fail-over, whose replica could not take over yet.
-fn awaits_standby(state: &ClusterState, object: &ObjectRef) -> bool {
-    let (ObjectKind::Other(kind), Some(name)) = (object.kind, object.parsed_name()) else { return false };
-    let spec = state.records.get(kind, &name).map(|record| &record.spec);
-    matches!(spec, Some(Spec::Db(db)) if db.lacks_standby() && db.replica.is_some() && !db.stopped)
+/// Returns a warning if the object is a database whose replica should take over by itself, and could not yet.
+pub(super) fn standby_warning(state: &ClusterState, Awaited { object, .. }: &Awaited) -> Option<String> {
+    let name = object.parsed_name().filter(|_| object.kind == ObjectKind::Other(api::resource::Kind::Db))?;
+    databases::standby_warning(state, &name)
 }
 
 /// Whether a change starts instances of a persistent job without replacing any that run.

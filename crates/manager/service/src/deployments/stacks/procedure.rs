@@ -237,6 +237,8 @@ impl Stacks {
             (Ok(Some(error)) | Err(error), _) => return Err(error),
         };
         let recorded = ctx.transact(|txn, data| {
+            let state = txn.state();
+            data.progress.warn(&awaited.iter().filter_map(|one| health::standby_warning(&state, one)).collect::<Vec<_>>());
             if late.is_some() {
                 data.progress.late.clone_from(&late);
                 txn.delete(Content::BeforeChange.key(name))?;

@@ -87,7 +87,8 @@ impl Subject {
         let Some(before) = before else {
             let mut fallback = Fallback::of(after);
             fallback.settings.retain(|setting, _| setting == TABLE_NAME_CASE);
-            return (!after.settings.is_empty()).then_some(Self::FirstSettings(fallback));
+            let first_settings = (!after.settings.is_empty()).then_some(Self::FirstSettings(fallback));
+            return first_settings.or(after.failover.is_automatic().then_some(Self::StoredSettings));
         };
         if before.upgrades != after.upgrades {
             return None;
@@ -148,6 +149,9 @@ pub struct Data {
     restarts: u32,
     /// The verdict. If it is a rejection, the fallback is stored with it.
     verdict: Option<Verdict>,
+    /// Set if the replica could not take over when the change ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    warning: Option<String>,
 }
 
 impl Data {
@@ -181,7 +185,7 @@ fn start_or_join(txn: &mut Transaction, name: &Name, subject: Subject, restarts:
     }
     let description =
         format!("apply the {} of {name}", if subject == Subject::Access { "users and clients" } else { "settings" });
-    let data = Data { instance, subject, restarts, verdict: None };
+    let data = Data { instance, subject, restarts, verdict: None, warning: None };
     let start = Start { target: db_ref(name), description, steps: vec![Step::Apply], data, secret: None };
     operation::start::<Changing>(txn, start).map(drop)
 }
@@ -333,7 +337,11 @@ impl Procedure for Changing {
     async fn run(&self, _: Step, ctx: &Context<Data>) -> Result<()> {
         match ctx.data()? {
             Data { instance, subject: Subject::Access, .. } => self.0.wait_until_applied(&instance, Needed::Access).await,
-            _ => self.apply_settings(ctx).await,
+            Data { instance, .. } => {
+                self.apply_settings(ctx).await?;
+                let Some(warning) = self.0.wait_for_standby(&instance).await else { return Ok(()) };
+                ctx.update(|data| data.warning = Some(warning.clone())).await
+            }
         }
     }
 
@@ -365,7 +373,7 @@ impl Procedure for Changing {
             Some(Verdict::Accepted { summary }) => vec![summary.clone()],
             _ => Vec::new(),
         };
-        OperationResult { summary, ..OperationResult::default() }
+        OperationResult { summary, warnings: data.warning.iter().cloned().collect(), ..OperationResult::default() }
     }
 }
 

@@ -16,6 +16,7 @@ mod removal;
 mod restore;
 pub(crate) mod rotation;
 mod settings;
+mod standby_wait;
 #[cfg(test)]
 mod tests;
 mod upgrade;
@@ -29,6 +30,7 @@ pub(crate) use kept_dump::DeletedDatabase;
 pub(crate) use kept_users::{Inherited, inherit_users};
 pub use restore::RestoreOptions;
 pub(crate) use settings::Restart;
+pub(crate) use standby_wait::{SYNCHRONOUS_GRACE, standby_warning};
 pub(crate) use upgrade::stage_upgrade_operation;
 
 use crate::{

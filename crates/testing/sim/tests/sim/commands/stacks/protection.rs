@@ -6,7 +6,7 @@ use crate::commands::{
     harness::{Lab, TIMEOUT, advance, block_on, eventually, fails, ok, run_with_stdin, with_tiny, words},
 };
 use serde_json::{Value, json};
-use sim::stand_ins::database::Engine;
+use sim::stand_ins::database::{Engine, Instance};
 use std::time::Duration;
 
 /// Returns a variable of a job's running instance.
@@ -73,6 +73,18 @@ fn a_deployment_waits_until_a_new_replica_can_take_over() {
         run(lab, "apply", &shop(1)).assert_code(0);
         run(lab, "apply", &shop(1).replace("server: s1", "server: s1\n    replica: s2\n    failover: auto")).assert_code(0);
         assert!(ok(lab, "db list").stdout.contains("auto (synchronous)"));
+    });
+}
+
+#[test]
+fn a_deployment_warns_about_a_replica_that_cannot_take_over() {
+    with_image(2, |lab| {
+        write(lab, "password", "first");
+        let with = |keys: &str| shop(1).replace("server: s1", &format!("server: s1\n    replica: s2{keys}"));
+        run(lab, "apply", &with("")).assert_code(0);
+        Instance::in_runtime(&lab.server("s2").fakes.runtime).unwrap().disconnect().unwrap();
+        let applied = run(lab, "apply", &with("\n    failover: auto")).assert_code(0);
+        assert!(applied.stderr.contains("is not synchronous yet, so it cannot take over"), "{applied}");
     });
 }
 
