@@ -70,11 +70,16 @@ pub(crate) fn affected_servers(state: &ClusterState) -> BTreeSet<Name> {
 
 /// Returns the broken paths that a server reports, if both their ends respond. A report without any is not decoded.
 pub(crate) fn broken(state: &ClusterState, server: &Name) -> Vec<TestedPath> {
-    let is_alive = |name: &Name| state.liveness(name) == Liveness::Alive;
+    // Packet loss silences an agent now and then. A blocked path to a silent agent may instead lead to a server that is booting.
+    let responds = |name: &Name, path: &TestedPath| match state.liveness(name) {
+        Liveness::Alive => true,
+        Liveness::AgentAway => path.fault != Some(Fault::Blocked),
+        Liveness::Lost | Liveness::Unknown => false,
+    };
     let has_any = |section: &SectionReport| section.observed["broken"].as_array().is_some_and(|all| !all.is_empty());
     let report = state.reports.get(server).filter(|report| report.sections.get(NETWORKS).is_some_and(has_any));
     let mut paths = report.map(|report| Surroundings::of(report).broken).unwrap_or_default();
-    paths.retain(|path| is_alive(server) && is_alive(&path.peer));
+    paths.retain(|path| responds(server, path) && responds(&path.peer, path));
     paths
 }
 

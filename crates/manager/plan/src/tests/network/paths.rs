@@ -66,6 +66,17 @@ fn a_blocked_server_is_one_problem_and_a_lost_one_is_none() {
 }
 
 #[test]
+fn a_path_that_passes_some_packets_stays_a_problem_while_an_agent_is_silent() {
+    for (fault, count) in [(Fault::Loss, 1), (Fault::Mtu(1_400), 1), (Fault::Blocked, 0)] {
+        let world = &mut three_servers();
+        report_broken(world, "s1", &["s3"], fault);
+        report_broken(world, "s3", &["s1", "s2"], fault);
+        world.state.liveness.insert(name("s3"), Liveness::AgentAway);
+        assert_eq!(sentences(world).len(), count, "{fault:?}");
+    }
+}
+
+#[test]
 fn a_fault_between_two_servers_belongs_to_the_newer_one() {
     let world = &mut three_servers();
     report_broken(world, "s1", &["s2"], Fault::Mtu(1_400));
