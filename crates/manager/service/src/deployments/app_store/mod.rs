@@ -117,6 +117,10 @@ impl AppStore {
 
     /// Deletes an app's record, site, backups and secrets, and its volumes unless they are to be kept.
     pub async fn delete(&self, actor: &Actor, name: &Name, keep_volumes: bool, dry_run: bool) -> Result<ChangeSummary> {
+        if !keep_volumes {
+            // Without the servers' reports, the check would miss volumes that are deleted afterwards.
+            self.cluster.wait_for_reports().await;
+        }
         let record = record::find_unused_record(&self.cluster.cached(), name)?;
         let volumes = if keep_volumes { BTreeSet::new() } else { deletable_volumes(&self.cluster.cached(), &record)? };
         let warnings = if dry_run || keep_volumes { Vec::new() } else { self.remove_volumes(actor, &record, &[]).await? };
@@ -216,6 +220,8 @@ impl AppStore {
     /// Deletes an app's volumes, except those in `kept`. Skips servers that have left the cluster. Returns the warnings.
     async fn remove_volumes(&self, actor: &Actor, record: &AppRecord, kept: &[String]) -> Result<Vec<SummaryLine>> {
         let (volumes, mut warnings) = (&self.stacks.volumes, Vec::new());
+        // A manager that has just started does not know yet which servers have the data.
+        self.cluster.wait_for_reports().await;
         for part in &record.parts {
             let servers = data_servers(&self.cluster.state(), part);
             for name in part.volumes.keys().filter(|name| !servers.is_empty() && !kept.contains(name)) {
@@ -268,8 +274,16 @@ fn data_servers(state: &ClusterState, part: &AppPart) -> Vec<Name> {
     // leaves data on the servers of its replicas and former primaries.
     let is_anywhere =
         part.server.is_none() || part.volumes.contains_key(&api::primitives::name::database_volume(&part.container));
-    let is_home =
-        |server: &&Name| part.server.as_ref() == Some(*server) || is_anywhere && state.liveness(server) == Liveness::Alive;
+    let reports_data = |server: &Name| {
+        state.reports.get(server).is_some_and(|report| part.volumes.keys().any(|name| report.usage.volumes.contains(name)))
+    };
+    let may_have_data = |server: &Name| match state.liveness(server) {
+        Liveness::Alive => true,
+        // The deletion then fails, instead of leaving the data behind without its passwords.
+        Liveness::AgentAway | Liveness::Unknown => reports_data(server),
+        Liveness::Lost => false,
+    };
+    let is_home = |server: &&Name| part.server.as_ref() == Some(*server) || is_anywhere && may_have_data(server);
     state.servers.keys().filter(is_home).cloned().collect()
 }
 

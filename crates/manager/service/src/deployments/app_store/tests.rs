@@ -196,3 +196,17 @@ fn an_error_does_not_quote_a_password() {
     let error = supervise::without_secrets(Error::failed("blog-db ended").detail("bad password hidden"), Some(&record));
     assert_eq!(error.details, ["bad password (hidden)"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_deletion_includes_a_server_with_data_whose_agent_is_silent() {
+    let mut record: AppRecord = api::json::from_value(cluster::sample::app()).unwrap();
+    record.parts[0].server = None;
+    let mut report = cluster::sample::report();
+    report["usage"]["volumes"] = json!(["blog-db.var.lib.mysql"]);
+    let (mut state, server) = (sample().await.cluster.state(), "s1".parse::<Name>().unwrap());
+    let is_included = |state: &ClusterState| data_servers(state, &record.parts[0]).contains(&server);
+    state.liveness.insert(server.clone(), Liveness::AgentAway);
+    assert!(!is_included(&state));
+    state.reports.insert(server.clone(), Arc::new(api::json::from_value(report).unwrap()));
+    assert!(is_included(&state));
+}

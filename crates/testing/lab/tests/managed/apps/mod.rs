@@ -4,7 +4,11 @@ mod check;
 mod packaged;
 mod previous_release;
 
-use api::{cluster::app::AppRecord, report::Health};
+use api::{
+    cluster::app::AppRecord,
+    operation::{OperationKind, OperationView},
+    report::Health,
+};
 use lab::{Lab, OUTSIDE, Output, Rng, RootFs, TestCommand, binary, eventually, is_long};
 use nix::sys::signal::Signal;
 use std::{
@@ -415,8 +419,11 @@ fn killing_the_manager_or_client_never_leaves_a_partial_app() {
         }
         let out = getting.wait(TIMEOUT);
         let (mut gone, got) = (false, || lab.get::<Vec<AppRecord>>(&["apps", "got"]).len());
+        // The commit that creates the app may be under way when the client dies.
+        let is_installing = |one: &OperationView| one.kind == OperationKind::AppInstall && !one.state.is_finished();
+        let is_idle = || !lab.get::<Vec<OperationView>>(&["operation", "list"]).iter().any(is_installing);
         eventually(TIMEOUT, "the app is fully installed or removed", || {
-            gone = lab.roost(&["apps", "got", "-q"]).code == 0 && got() == 0 && app_containers(lab).is_empty();
+            gone = lab.roost(&["apps", "got", "-q"]).code == 0 && is_idle() && got() == 0 && app_containers(lab).is_empty();
             gone || is_fully_installed(lab)
         });
         assert!(round >= managers || gone == (out.code != 0), "{out}");
