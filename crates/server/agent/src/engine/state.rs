@@ -31,7 +31,7 @@ use model::{
     },
     problem::Problem,
     project::ProjectId,
-    report::{Health, InstanceReports, Phase, ServerUsage, strays::Stray},
+    report::{Health, HeldPort, InstanceReports, Phase, ServerUsage, strays::Stray},
     spec::{Condition, ContainerKind, Power},
     volume::AssignedVolume,
 };
@@ -67,6 +67,8 @@ pub struct State {
     pub images: LocalImages,
     /// The kernel network state that was last applied, and when.
     pub applied: Option<(Arc<Dataplane>, Instant)>,
+    /// The ports that the host's own programs were using at the last scan.
+    pub host_ports: Vec<HeldPort>,
     /// The problems that do not belong to a pod, keyed by the component that reported them.
     pub problems: BTreeMap<&'static str, Problem>,
     /// Whether the assignment still has to be written to disk.

@@ -213,7 +213,10 @@ pub async fn history(State(ctx): AppState, Body(query): Body<StepQuery>) -> Resu
 /// Handles `GET /v1/ports`: returns the ports that are currently in use on this server.
 pub async fn ports(State(ctx): AppState) -> Result<Json<Vec<HeldPort>>, ApiError> {
     let ports = Arc::clone(&ctx.drivers.ports);
-    Ok(Json(Scope::blocking(move || ports.bound_ports()).await.map_err(Error::failed)?))
+    let held = Scope::blocking(move || ports.bound_ports()).await.map_err(Error::failed)?;
+    // Otherwise the next report would replace this answer with the ports of an older scan.
+    crate::network::reconciler::record_host_ports(&ctx, &held);
+    Ok(Json(held))
 }
 
 fn usage(ctx: &AgentContext, id: InstanceId) -> Option<InstanceStats> {

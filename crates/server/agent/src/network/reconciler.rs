@@ -41,8 +41,6 @@ pub struct NetworkStatus {
     pub held_at: Option<u64>,
     /// This server's WireGuard keys during a key rotation.
     pub keys: Option<OwnKeys>,
-    /// The ports that the host's own programs were using at the last scan.
-    pub ports: Vec<HeldPort>,
     /// When the host was last scanned for ports that its own programs use.
     scanned: Option<Instant>,
     /// The number of times that the assigned networks have changed. It shows whether a pass was overtaken by a change.
@@ -162,18 +160,21 @@ async fn ensure(ctx: &Arc<AgentContext>, reconciler: &Reconciler, wanted: Arc<Da
     ctx.set_failure("ports", ProblemCode::PortTaken, port_conflict_message(&taken));
     if let Some((problems, held)) = seen {
         ctx.set_problem("firewall", Problem::merge(&problems, ProblemCode::NetworkDegraded));
-        let mut status = reconciler.lock();
-        // Ephemeral UDP ports mostly belong to clients that are waiting for a reply, so reports omit them.
-        status.ports =
-            held.into_iter().filter(|held| held.protocol == Protocol::Tcp || held.port < FIRST_EPHEMERAL_PORT).collect();
-        status.scanned = Some(now);
-        drop(status);
-        ctx.dirty.wake();
+        reconciler.lock().scanned = Some(now);
+        record_host_ports(ctx, &held);
     }
     if is_news {
         ctx.wake_all_workers();
     }
     Ok(())
+}
+
+/// Keeps the result of a scan of the host's ports for the next reports.
+pub fn record_host_ports(ctx: &AgentContext, held: &[HeldPort]) {
+    // Ephemeral UDP ports mostly belong to clients that are waiting for a reply, so reports omit them.
+    let lasting = held.iter().filter(|held| held.protocol == Protocol::Tcp || held.port < FIRST_EPHEMERAL_PORT);
+    ctx.lock().host_ports = lasting.cloned().collect();
+    ctx.dirty.wake();
 }
 
 /// Performs this server's part of a key rotation. If that fails, the old key stays in use and the next pass retries.

@@ -51,9 +51,8 @@ impl Section for Networks {
         let durable = state.applied.iter().filter(|_| !state.unwritten);
         let accepted = durable.flat_map(|(made, _)| made.mesh.successors.values().copied()).collect();
         let held_at = if state.is_joining(now) { Some(0) } else { self.0.lock().held_at };
-        let observed = self.0.lock();
-        report.keys = KeyReport { own: observed.keys, accepted };
-        report.ports.clone_from(&observed.ports);
+        report.keys = KeyReport { own: self.0.lock().keys, accepted };
+        report.ports.clone_from(&state.host_ports);
         let seen = Some(&state.surroundings).filter(|seen| **seen != Surroundings::default());
         let progress = held_at.map_or(Progress::Applied, Progress::HeldAt);
         Status { progress, observed: serde_json::to_value(seen).unwrap_or_default() }

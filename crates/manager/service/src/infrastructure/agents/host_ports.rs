@@ -1,12 +1,12 @@
-//! Fetches the host ports that are in use from the agents before a port is published, because a program may have started since
-//! the last report.
+//! Fetches the host ports that are in use from the agents before a port is published, because a program may have started or
+//! stopped since the last report.
 
 use super::Agents;
 use api::{
     Name,
     cluster::server::{Liveness, ServerSpec},
     path,
-    report::HeldPort,
+    report::{HeldPort, Report},
     spec::PublishedPort,
 };
 use futures_util::future::join_all;
@@ -14,6 +14,8 @@ use std::{sync::Arc, time::Duration};
 
 /// The timeout for one agent. If it expires, that server's last report is used.
 const AGENT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The timeout for an agent whose last report shows a wanted port as taken. It is longer, because that report may be outdated.
+const CONFLICT_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Agents {
     /// Updates the ports in use in the state cache, for the server `only` or for all servers. Does nothing if `wanted` is empty.
@@ -22,11 +24,14 @@ impl Agents {
             return;
         }
         let state = self.cluster.state();
-        let asked = state
-            .servers
-            .values()
-            .filter(|server| state.liveness(&server.name) == Liveness::Alive && only.is_none_or(|only| *only == server.name));
-        for (server, ports) in join_all(asked.map(|server| self.fetch_ports(server))).await {
+        let timeout = |server: &Name| match state.liveness(server) {
+            Liveness::Lost => None,
+            _ if state.reports.get(server).is_some_and(|report| holds_any(report, wanted)) => Some(CONFLICT_TIMEOUT),
+            liveness => (liveness == Liveness::Alive).then_some(AGENT_TIMEOUT),
+        };
+        let asked = state.servers.values().filter(|server| only.is_none_or(|only| *only == server.name));
+        let answers = asked.filter_map(|server| Some(self.fetch_ports(server, timeout(&server.name)?)));
+        for (server, ports) in join_all(answers).await {
             match ports {
                 Ok(ports) => self.cluster.cache().set_ports(&server, ports),
                 Err(error) => tracing::debug!(%server, %error, "cannot fetch the ports in use"),
@@ -34,11 +39,15 @@ impl Agents {
         }
     }
 
-    async fn fetch_ports(&self, server: &Arc<ServerSpec>) -> (Name, api::Result<Vec<HeldPort>>) {
+    async fn fetch_ports(&self, server: &Arc<ServerSpec>, timeout: Duration) -> (Name, api::Result<Vec<HeldPort>>) {
         let answer = match self.client(server) {
-            Ok(client) => client.with_timeout(AGENT_TIMEOUT).get(path::PORTS).await,
+            Ok(client) => client.with_timeout(timeout).get(path::PORTS).await,
             Err(error) => Err(error),
         };
         (server.name.clone(), answer)
     }
+}
+
+fn holds_any(report: &Report, wanted: &[PublishedPort]) -> bool {
+    report.ports.iter().any(|held| wanted.iter().any(|port| port.host_ports().is_blocked_by(held.port, held.protocol)))
 }

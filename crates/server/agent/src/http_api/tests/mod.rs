@@ -17,7 +17,8 @@ use http::Method;
 use model::{
     Kind,
     primitives::quantity::{Bytes, Timestamp},
-    report::{InstanceStats, InstanceUse, Phase},
+    report::{HeldPort, InstanceStats, InstanceUse, Phase},
+    spec::Protocol,
     stream::{AttachRequest, ExecRequest, FrameKind, LogLine, OPENED_INPUT, OPENED_TERMINAL},
 };
 use serde::de::IgnoredAny;
@@ -350,6 +351,16 @@ async fn files_are_copied_out_of_and_into_a_container() {
     assert!(matches!(error.kind, Kind::Usage | Kind::Failed), "{error}");
     let error = api.client.download(&api.instance_path("archive")).await.err().unwrap();
     assert_eq!(error.kind, Kind::Usage);
+}
+
+#[tokio::test]
+async fn reports_have_the_ports_that_the_manager_has_last_fetched() {
+    let api = ApiFixture::new().await;
+    for held in [vec![HeldPort { port: 80, protocol: Protocol::Tcp, program: "httpd".to_owned() }], Vec::new()] {
+        api.bed.ports.set(held.clone());
+        assert_eq!(api.client.get::<Vec<HeldPort>>(PORTS).await.unwrap(), held);
+        assert_eq!(api.agent.engine.report().ports, held);
+    }
 }
 
 #[tokio::test]

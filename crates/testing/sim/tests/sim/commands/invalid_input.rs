@@ -1,9 +1,11 @@
 //! Tests that invalid input gives one clear error message and the right exit code, and changes nothing.
 
-use super::harness::{Lab, TIMEOUT, eventually, fails, ok, up, with_tiny, words};
+use super::harness::{Lab, TIMEOUT, advance, eventually, fails, ok, up, with_tiny, words};
 use api::{
     cluster::server::{Liveness, ServerSpec},
     image::ImageRecord,
+    report::HeldPort,
+    spec::Protocol,
     view::{ContainerView, JobView},
 };
 use insta::assert_snapshot;
@@ -317,5 +319,23 @@ fn a_file_that_cannot_be_read_is_refused_with_its_line_and_without_its_content()
             fails(lab, line, 2, "at most 2 MiB");
         }
         assert!(lab.containers().is_empty());
+    });
+}
+
+#[test]
+fn a_port_is_free_as_soon_as_its_program_has_ended_even_if_the_agent_answers_late() {
+    with_tiny(2, |lab| {
+        let server = lab.server("s2");
+        let held = |port| HeldPort { port, protocol: Protocol::Tcp, program: "httpd".to_owned() };
+        server.fakes.ports.set(vec![held(8080), held(8081)]);
+        advance(Duration::from_secs(70));
+        fails(lab, "run -d s2:web tiny -p 8080:80", 4, "port 8080 is taken on s2 by the program httpd");
+        server.fakes.ports.set(vec![held(8081)]);
+        server.agent.pause();
+        let run = lab.command(&words("run -d s2:web tiny -p 8080:80 -- /bin/sleep 600")).start();
+        advance(Duration::from_millis(1_200));
+        server.agent.resume();
+        run.wait(TIMEOUT).assert_code(0);
+        fails(lab, "run -d s2:other tiny -p 8081:80", 4, "port 8081 is taken on s2 by the program httpd");
     });
 }
