@@ -119,10 +119,24 @@ impl Backups {
         if dry_run || before.is_some_and(|before| before.access().is_ok_and(|known| known == access)) {
             return Ok(());
         }
+        if self.is_created_by_same_change(state, &job, &access) {
+            return Ok(());
+        }
         let mut session = Session::open_with_access(&job, &job.reader_server(), &access).await?;
         let opened = if is_new { session.quick_task(Task::Create).await } else { session.list().await.map(drop) };
         // Report the failure as an error in the request, not in the manager.
         opened.map_err(|error| if error.kind == api::Kind::Failed { Error { kind: api::Kind::Usage, ..error } } else { error })
+    }
+
+    /// Whether a new backup that is staged but not stored yet has just created or opened the same repository. restic needs about a
+    /// second to derive the key each time.
+    fn is_created_by_same_change(&self, staged: &ClusterState, job: &BackupContext, access: &Access) -> bool {
+        let stored = self.cluster.state();
+        self.in_scope(staged, ProjectScope::One(job.name.project())).iter().any(|other| {
+            stored.records.get(Kind::Backup, &other.name).is_none()
+                && other.access().is_ok_and(|own| own == *access)
+                && other.reader_server() == job.reader_server()
+        })
     }
 
     /// Returns `None` if the record is not a backup.

@@ -42,3 +42,16 @@ fn a_failed_first_run_is_not_reported_as_a_refusal() {
         assert_eq!(lab.fails(&words("backup list -q"), 1).stdout, "data\n");
     });
 }
+
+#[test]
+fn each_repository_of_a_new_stack_is_created_whether_or_not_its_backups_share_it() {
+    with_tiny(1, |lab| {
+        write(lab, "passphrase", "correct horse battery");
+        ok(lab, "job add tiny 1 --name shared");
+        let other = "  zone: {subject: job/db, to: /other, passphrase: {file: passphrase}, paused: true, hooks: {check: none}}\n";
+        run(lab, "apply", &format!("{SHOP}{other}")).assert_code(0);
+        for repository in ["/backups", "/other"] {
+            assert!(sim::stand_ins::backup_worker::snapshots(repository).is_ok(), "{repository}");
+        }
+    });
+}
