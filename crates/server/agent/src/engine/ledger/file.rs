@@ -1,7 +1,8 @@
 //! Reads and replaces the ledger's versioned files.
 //!
 //! Files are replaced by rename, which protects against a crash of the agent. On a full disk a file is overwritten in place. If
-//! that fails too the file is deleted, because no data is better than stale data.
+//! that fails too the file is deleted, because no data is better than stale data. A pod's record usually fits in one sector, and is
+//! then overwritten in place too.
 
 use base::disk;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -17,6 +18,11 @@ pub const VERSION: u32 = 2;
 
 /// Extension of a file that is being written.
 pub const TEMP_EXTENSION: &str = "new";
+
+/// The most bytes that every disk writes atomically.
+const SECTOR_BYTES: usize = 512;
+/// The spaces at the end of a new small file, into which its content can grow.
+const SPARE_BYTES: usize = 32;
 
 /// Why the ledger cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -76,10 +82,14 @@ pub fn decode<T: DeserializeOwned>(path: &Path, bytes: &[u8]) -> Result<Option<T
         .map(|v| v.content))
 }
 
+fn encode<T: Serialize>(content: T) -> io::Result<Vec<u8>> {
+    Ok(serde_json::to_vec(&Versioned { version: VERSION, content })?)
+}
+
 /// Replaces a file with one line of JSON, and returns its size in bytes.
 pub fn store<T: Serialize>(path: &Path, content: T) -> Result<usize, LedgerError> {
     let failed = |source: io::Error| LedgerError::Io { path: path.to_owned(), source };
-    let bytes = serde_json::to_vec(&Versioned { version: VERSION, content }).map_err(|error| failed(error.into()))?;
+    let bytes = encode(content).map_err(failed)?;
     let fresh = path.with_extension(TEMP_EXTENSION);
     let open = || File::options().write(true).create(true).truncate(true).mode(0o600).open(&fresh);
     let written = open().and_then(|mut file| disk::write(&mut file, &fresh, &bytes)).and_then(|()| fs::rename(&fresh, path));
@@ -90,12 +100,39 @@ pub fn store<T: Serialize>(path: &Path, content: T) -> Result<usize, LedgerError
     Ok(bytes.len())
 }
 
+/// Like [`store`], but without a temporary file if the content fits in one sector. That saves creating and renaming a file
+/// twice for each start of a pod.
+pub fn store_small<T: Serialize>(path: &Path, content: &T) -> Result<(), LedgerError> {
+    match encode(content).and_then(|bytes| write_sector(path, bytes)) {
+        Ok(true) => Ok(()),
+        Ok(false) | Err(_) => store(path, content).map(drop),
+    }
+}
+
+/// Creates or overwrites a file with a single write that keeps its size, so that no crash can mix old and new content. Returns
+/// false if the content does not fit.
+fn write_sector(path: &Path, mut bytes: Vec<u8>) -> io::Result<bool> {
+    if bytes.len() + SPARE_BYTES > SECTOR_BYTES {
+        return Ok(false);
+    }
+    let mut file = File::options().write(true).create(true).truncate(false).mode(0o600).open(path)?;
+    let size = match usize::try_from(file.metadata()?.len()).unwrap_or(usize::MAX) {
+        0 => bytes.len() + SPARE_BYTES,
+        size => size,
+    };
+    if size < bytes.len() || size > SECTOR_BYTES {
+        return Ok(false);
+    }
+    bytes.resize(size, b' ');
+    disk::write(&mut file, path, &bytes).map(|()| true)
+}
+
 /// Replaces a file so that it has its old or its new content after a power cut, and the new one once this returns.
 pub fn store_durably<T: Serialize>(path: &Path, content: T) -> Result<(), LedgerError> {
     let fresh = path.with_extension(TEMP_EXTENSION);
     let replace = || {
         let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&fresh)?;
-        disk::write(&mut file, &fresh, &serde_json::to_vec(&Versioned { version: VERSION, content })?)?;
+        disk::write(&mut file, &fresh, &encode(content)?)?;
         disk::sync(&fresh)?;
         fs::rename(&fresh, path)?;
         disk::sync(path).and_then(|()| disk::sync(path.parent().unwrap_or(path)))
@@ -115,5 +152,26 @@ pub fn remove(path: PathBuf) -> Result<(), LedgerError> {
     match fs::remove_file(&path) {
         Err(source) if source.kind() != io::ErrorKind::NotFound => Err(LedgerError::Io { path, source }),
         _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::fs::MetadataExt as _;
+
+    #[test]
+    fn a_small_file_is_overwritten_only_while_its_size_stays_within_a_sector() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("1.json");
+        store_small(&path, &"x".repeat(100)).unwrap();
+        for (length, is_in_place) in [(132, true), (0, true), (133, false), (50, true), (600, false), (50, false), (50, true)] {
+            let (before, content) = (path.metadata().unwrap(), "y".repeat(length));
+            store_small(&path, &content).unwrap();
+            let after = path.metadata().unwrap();
+            assert_eq!(load(&path).unwrap(), Some(content));
+            assert_eq!(after.ino() == before.ino(), is_in_place, "{length}");
+            assert!(!is_in_place || after.len() == before.len(), "{length}");
+        }
     }
 }

@@ -16,7 +16,7 @@ pub use file::LedgerError;
 use crate::files::projected::FileVersions;
 use base::disk;
 use driver::runtime::{PodState, PodStatus};
-use file::{TEMP_EXTENSION, load, remove, store};
+use file::{TEMP_EXTENSION, load, remove, store, store_small};
 use journal::Journal;
 use model::{
     assignment::Assignment,
@@ -300,7 +300,7 @@ impl Ledger {
 
     /// Writes a pod's record. That of an interrupted pod is flushed, because it replaces one that had to survive a power cut.
     pub fn write_record(&self, id: InstanceId, record: &PodRecord) -> Result<(), LedgerError> {
-        if record.interrupted { self.flush_record(id, record) } else { store(&self.record_path(id), record).map(drop) }
+        if record.interrupted { self.flush_record(id, record) } else { store_small(&self.record_path(id), record) }
     }
 
     /// Records durably that a pod which may run only once is about to start, so that it is not started again after a power cut.
