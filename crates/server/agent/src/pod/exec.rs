@@ -163,14 +163,17 @@ pub async fn start(ctx: &Arc<AgentContext>, id: InstanceId, request: ExecRequest
     }
     let (request, began) = (Arc::new(request), base::env::timer());
     let is_held = || ctx.lock().pods.get(&id).is_some_and(|pod| pod.held == Some(true)) && began.elapsed() < THAW_TIMEOUT;
+    let freezes = || ctx.lock().pods.get(&id).map(|pod| pod.freezes);
     loop {
+        let before = freezes();
         while is_held() {
             tokio::time::sleep(THAW_POLL_INTERVAL).await;
         }
         let (runtime, request) = (Arc::clone(&runtime), Arc::clone(&request));
         match Scope::blocking(move || runtime.exec(id, &request)).await.map_err(Error::failed)? {
             Ok(handle) => return from_handle(handle).map_err(|error| Error::failed(format!("streams of the command: {error}"))),
-            Err(_) if is_held() => {}
+            // A whole freeze may have begun and ended during the attempt.
+            Err(_) if is_held() || freezes() != before && began.elapsed() < THAW_TIMEOUT => {}
             Err(error) => return Err(Error::failed(error.message)),
         }
     }

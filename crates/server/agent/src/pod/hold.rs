@@ -73,6 +73,7 @@ impl Hold {
     fn mark_frozen(&self, frozen: bool) {
         if let Some(pod) = self.ctx.lock().pods.get_mut(&self.id) {
             pod.held = Some(frozen);
+            pod.freezes += u64::from(frozen);
         }
     }
 

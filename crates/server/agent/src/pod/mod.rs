@@ -85,6 +85,8 @@ pub struct Pod {
     /// Set while a [`crate::pod::hold::Hold`] guard keeps the worker from acting on the pod. The value is true if that guard has
     /// frozen the pod.
     pub held: Option<bool>,
+    /// Counts the times that the agent has frozen the pod to read its files, for example for a snapshot.
+    pub freezes: u64,
     /// Whether the pod has acquired a permit under the concurrency limit, so that its start is no longer queued.
     pub work_started: bool,
     /// The number of times this agent has started the pod or found it already running.
@@ -159,6 +161,7 @@ impl Pod {
             acting: false,
             epoch: 0,
             held: None,
+            freezes: 0,
             work_started: false,
             run: 0,
             oom_kills: 0,
