@@ -10,6 +10,7 @@ use model::{
 };
 use std::{
     net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket},
+    sync::atomic::{AtomicUsize, Ordering::Relaxed},
     time::Duration,
 };
 
@@ -118,19 +119,24 @@ fn no_connection_is_refused_while_the_backends_change() {
     for host in [2, 3] {
         lab.server(1).pod(host, move || reply_with_peer(80, host));
     }
-    let begun = base::env::instant();
+    let (begun, counts) = (base::env::instant(), [(); 2].map(|()| AtomicUsize::new(0)));
+    let [connections, changed] = &counts;
+    // A loaded machine needs longer for enough of both.
+    let lacks_evidence = || connections.load(Relaxed) <= 1000 || changed.load(Relaxed) <= 50;
+    let goes_on = |count: &AtomicUsize| {
+        let is_needed = begun.elapsed() < TEST_DURATION || lacks_evidence() && begun.elapsed() < TEST_DURATION * 10;
+        count.fetch_add(is_needed.into(), Relaxed);
+        is_needed
+    };
     let connect = || {
         let address: SocketAddr = "10.200.0.1:8080".parse().unwrap();
         let tries = std::iter::repeat_with(|| TcpStream::connect_timeout(&address, WAIT_TIMEOUT).map(drop));
-        tries
-            .take_while(|_| begun.elapsed() < TEST_DURATION)
-            .map(|tried| tried.err().map(|error| error.kind()))
-            .collect::<Vec<_>>()
+        tries.take_while(|_| goes_on(connections)).map(|tried| tried.err().map(|error| error.kind())).collect::<Vec<_>>()
     };
     let (tried, changes) = std::thread::scope(|scope| {
         let clients = [(); 2].map(|()| scope.spawn(|| lab.client().inside(connect)));
         let changes = lab.server(1).network(|net| {
-            let turns = ways.iter().cycle().take_while(|_| begun.elapsed() < TEST_DURATION);
+            let turns = ways.iter().cycle().take_while(|_| goes_on(changed));
             turns.map(|way| net.ensure(way).unwrap()).count()
         });
         (clients.map(|client| client.join().unwrap()).concat(), changes)
