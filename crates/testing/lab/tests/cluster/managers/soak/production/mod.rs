@@ -82,7 +82,19 @@ impl Soak<'_> {
         self.periods.push(Period { event: event.name, began, ended: now_millis(), has_failed_over });
         let (figures, note) = (self.record().figures(began), if has_failed_over { "; the uploads failed over" } else { "" });
         eprintln!("soak: {second} to {} s: {} {outcome}; {figures}{note}", self.elapsed(), event.name);
+        self.explain_silent_outages(began);
         has_recovered
+    }
+
+    /// Prints the alerts and the cluster's events, if an outage since `began` has no alert yet. The logs that a failed test prints
+    /// cover only its last seconds.
+    fn explain_silent_outages(&mut self, began: u64) {
+        let record = self.record();
+        for span in record.silent_spans().into_iter().filter(|span| span.end >= began) {
+            eprintln!("soak:   no alert yet for the outage {span:?}; the alerts: {:?}", record.alerts);
+            let line = format!("events --since {}s", (now_millis() - span.start.min(began)) / 1000 + 1);
+            self.attempt(&line, |shop| eprintln!("{}", run(shop.lab, &line)));
+        }
     }
 
     /// Meets all events, and then further ones until the time is over. Returns whether the cluster has recovered from each.

@@ -1,6 +1,6 @@
 //! Judges a run from what its visitor, its webhook and its data show. All times are in milliseconds.
 
-use std::{collections::BTreeSet, fmt::Write as _};
+use std::{collections::BTreeSet, fmt::Write as _, ops::Range};
 
 /// The longest outage that needs no alert.
 const SILENT_OUTAGE_MAX: u64 = 90_000;
@@ -155,11 +155,18 @@ impl Record {
         text
     }
 
-    /// Describes each outage that needs an alert and has none.
-    pub fn silent_outages(&self) -> Vec<String> {
+    /// Returns the outages that need an alert and have none.
+    fn silent(&self) -> impl Iterator<Item = Outage<'_>> {
         let long = self.outages().into_iter().filter(|outage| outage.length() > SILENT_OUTAGE_MAX);
-        let silent = long.filter(|outage| !self.alerts.iter().any(|alert| outage.is_reported_by(alert)));
-        silent.map(|outage| format!("no alert reported {}", self.describe_outage(&outage))).collect()
+        long.filter(|outage| !self.alerts.iter().any(|alert| outage.is_reported_by(alert)))
+    }
+
+    pub fn silent_outages(&self) -> Vec<String> {
+        self.silent().map(|outage| format!("no alert reported {}", self.describe_outage(&outage))).collect()
+    }
+
+    pub fn silent_spans(&self) -> Vec<Range<u64>> {
+        self.silent().map(|outage| outage.began..outage.ended).collect()
     }
 
     /// Describes the data that is missing, apart from the uploads that a fail-over may lose.
@@ -179,7 +186,6 @@ impl Record {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::ops::Range;
 
     /// Returns one request in each of 600 seconds, with the second as its number. Those in `failing` are not answered.
     fn visits(failing: &Range<u64>) -> Vec<Visit> {
@@ -239,6 +245,7 @@ mod tests {
     fn an_outage_of_over_90_seconds_needs_an_alert() {
         assert!(record(200..290).silent_outages().is_empty());
         assert_eq!(record(200..291).silent_outages(), ["no alert reported 91.0 s without orders, caused by cut (refused)"]);
+        assert_eq!(record(200..291).silent_spans().pop(), Some(200_000..291_000));
         assert_eq!(record(500..600).silent_outages().len(), 1, "an outage that never ends counts too");
     }
 
