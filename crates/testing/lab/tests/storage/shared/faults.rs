@@ -16,6 +16,32 @@ pub fn start_writer(lab: &Lab, source: &str) {
     wait_for_writes(lab, source);
 }
 
+/// Waits until the directories of `gl` use a new part on `s3`. Until then it prints each new error of the worker that changes them.
+fn wait_for_layout(lab: &Lab, directory: &str) {
+    let mut printed = BTreeSet::new();
+    eventually(TIMEOUT, "the layout includes the new bricks", || {
+        let files = fs::read_dir(lab.server_dir("s3").join("run/roost/shared/gl")).unwrap().flatten();
+        let logs = files.filter(|file| file.file_name().to_string_lossy().starts_with("layout-")).map(|file| file.path());
+        for text in logs.filter(|path| path.extension().is_some_and(|one| one == "log")).flat_map(fs::read_to_string) {
+            text.lines().filter(|line| printed.insert((*line).to_owned())).for_each(|line| eprintln!("layout worker: {line}"));
+        }
+        lab.files().join(directory).join("laid-out").exists()
+    });
+}
+
+/// Waits until a new brick of `gl` has every file that has been acknowledged. The deadline applies to each next file, because a
+/// loaded machine has more files by now and heals only about two in a second.
+fn wait_until_filled(lab: &Lab, directory: &str) {
+    let (brick, mut missing) = (lab.files().join(directory).join("brick/.volumes/gl-log"), acknowledged(lab, "gl"));
+    while !missing.is_empty() {
+        let before = missing.len();
+        eventually(TIMEOUT, &format!("the new brick gets one of the {before} files that it lacks"), || {
+            missing.retain(|id| !fs::read_to_string(brick.join(id)).is_ok_and(|text| text.trim() == id));
+            missing.len() < before
+        });
+    }
+}
+
 fn acknowledged(lab: &Lab, source: &str) -> BTreeSet<String> {
     ok(lab, &format!("logs {source}-writer")).stdout.lines().map(str::to_owned).collect()
 }
@@ -114,13 +140,10 @@ pub fn check_server_loss(lab: &Lab) {
     for repair in repairs.map(|line| lab.command(&words(&line)).start()) {
         repair.wait(TIMEOUT * 2).assert_code(0);
     }
-    let (brick, early) = (lab.files().join("gl-s1/brick/.volumes/gl-log"), acknowledged(lab, "gl"));
-    eventually(TIMEOUT, "the new brick is filled", || {
-        early.iter().all(|id| fs::read_to_string(brick.join(id)).is_ok_and(|text| text.trim() == id))
-    });
+    wait_until_filled(lab, "gl-s1");
     ok(lab, &format!("pool grow gl {}", parts(lab, "s3 s4 s1", "more")));
     ok(lab, &format!("pool grow moo {}", part(lab, "s1", "moo")));
-    eventually(TIMEOUT, "the layout includes the new bricks", || lab.files().join("more-s3/laid-out").exists());
+    wait_for_layout(lab, "more-s3");
     wait_for_writes(lab, "gl");
     eventually(TIMEOUT * 2, "new files go to the new bricks", || {
         fs::read_dir(lab.files().join("more-s3/brick/.volumes/gl-log")).is_ok_and(|files| files.count() > 0)

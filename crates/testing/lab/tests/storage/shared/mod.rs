@@ -35,9 +35,37 @@ fn health(lab: &Lab, name: &str) -> StorageHealth {
 fn wait_for_health(lab: &Lab, name: &str, predicate: impl Fn(&StorageHealth) -> bool) {
     let begun = base::env::instant();
     while !predicate(&health(lab, name)) {
-        assert!(begun.elapsed() < TIMEOUT * 2, "{name}: {:?}", health(lab, name));
+        assert!(begun.elapsed() < TIMEOUT * 2, "{name}: {:?}{}", health(lab, name), unhealed_files(lab, name));
         std::thread::sleep(Duration::from_millis(250));
     }
+}
+
+/// Describes each file that waits for healing on a brick of a GlusterFS pool, with GlusterFS's counters of missed changes.
+fn unhealed_files(lab: &Lab, name: &str) -> String {
+    let mut lines = Vec::new();
+    for part in health(lab, name).parts {
+        let state = std::path::Path::new(&part.path).join("brick/.glusterfs");
+        let index = fs::read_dir(state.join("indices/xattrop")).into_iter().flatten().flatten();
+        for id in index.filter_map(|entry| entry.file_name().into_string().ok()).filter(|id| !id.starts_with("xattrop")) {
+            let Ok(file) = state.join(&id[..2]).join(&id[2..4]).join(&id).canonicalize() else {
+                lines.push(format!("\n{}: {id} is gone", part.server));
+                continue;
+            };
+            let describe = |key: String| {
+                let value = xattr::get(&file, &key).ok()??;
+                let text = if key.contains("gfid2path") { String::from_utf8_lossy(&value).into() } else { hex::encode(value) };
+                (key.contains("afr") || key.contains("gfid2path")).then(|| format!("{}={text}", key.rsplit('.').next().unwrap()))
+            };
+            let keys = xattr::list(&file).into_iter().flatten().filter_map(|key| key.into_string().ok());
+            lines.push(format!(
+                "\n{}: {:?} {}",
+                part.server,
+                file.file_name(),
+                Vec::from_iter(keys.filter_map(describe)).join(" ")
+            ));
+        }
+    }
+    lines.concat()
 }
 
 fn is_healthy(health: &StorageHealth) -> bool {
