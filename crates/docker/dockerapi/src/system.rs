@@ -27,7 +27,7 @@ pub const ROUTES: &[Route] = &[
     route!("GET /version", version),
     route!("GET /info", info).note("the counts are those of the project, and the machine is the client's server"),
     route!("GET /events", events::events)
-        .note("there are none for attach, exec, kill, mount or connect, and those of the past lack create and destroy"),
+        .note("there are none for attach, exec, kill or mount, and those of the past lack create and destroy"),
     route!("GET /system/df", disk_usage).note("a layer counts once for each image that has it, and the build cache is left out"),
     route!("GET /plugins", plugins).note("the list is empty"),
     Route::refused("* /plugins/{name}", NO_PLUGINS),
