@@ -224,7 +224,9 @@ impl AppStore {
         self.cluster.wait_for_reports().await;
         for part in &record.parts {
             let servers = data_servers(&self.cluster.state(), part);
-            for name in part.volumes.keys().filter(|name| !servers.is_empty() && !kept.contains(name)) {
+            let deleted = part.volumes.keys().filter(|name| !kept.contains(name));
+            warnings.extend(deleted.clone().flat_map(|name| unreachable_data(&self.cluster.state(), part, name)));
+            for name in deleted.filter(|_| !servers.is_empty()) {
                 if self.cluster.state().volumes.contains_key(name) {
                     warnings.extend(
                         Box::pin(volumes.delete_volume(actor, name, None, false))
@@ -270,21 +272,32 @@ fn deletable_volumes(cached: &CachedState, record: &AppRecord) -> Result<BTreeSe
 
 /// Returns the servers that may have the volumes of one of an app's containers.
 fn data_servers(state: &ClusterState, part: &AppPart) -> Vec<Name> {
-    // The server of a newly created container may not be recorded yet, so all live servers are tried. A managed database also
-    // leaves data on the servers of its replicas and former primaries.
-    let is_anywhere =
-        part.server.is_none() || part.volumes.contains_key(&api::primitives::name::database_volume(&part.container));
-    let reports_data = |server: &Name| {
-        state.reports.get(server).is_some_and(|report| part.volumes.keys().any(|name| report.usage.volumes.contains(name)))
-    };
     let may_have_data = |server: &Name| match state.liveness(server) {
         Liveness::Alive => true,
         // The deletion then fails, instead of leaving the data behind without its passwords.
-        Liveness::AgentAway | Liveness::Unknown => reports_data(server),
+        Liveness::AgentAway | Liveness::Unknown => part.volumes.keys().any(|name| reports_volume(state, server, name)),
         Liveness::Lost => false,
     };
-    let is_home = |server: &&Name| part.server.as_ref() == Some(*server) || is_anywhere && may_have_data(server);
+    let is_home = |server: &&Name| part.server.as_ref() == Some(*server) || may_be_anywhere(part) && may_have_data(server);
     state.servers.keys().filter(is_home).cloned().collect()
+}
+
+/// Whether any server may have a part's data. The server of a newly created container may not be recorded yet, and a managed
+/// database also leaves data on the servers of its replicas and former primaries.
+fn may_be_anywhere(part: &AppPart) -> bool {
+    part.server.is_none() || part.volumes.contains_key(&api::primitives::name::database_volume(&part.container))
+}
+
+fn reports_volume(state: &ClusterState, server: &Name, volume: &str) -> bool {
+    state.reports.get(server).is_some_and(|report| report.usage.volumes.contains(volume))
+}
+
+/// Returns a warning for each lost server that keeps its copy of a part's volume, because the deletion skips that server.
+fn unreachable_data(state: &ClusterState, part: &AppPart, volume: &str) -> Vec<SummaryLine> {
+    let reached = data_servers(state, part);
+    let is_skipped = |server: &&Name| may_be_anywhere(part) && !reached.contains(server) && reports_volume(state, server, volume);
+    let warning = |server| format!("volume {volume} stays on {server}, which is lost; delete it there when the server is back");
+    state.servers.keys().filter(is_skipped).map(warning).map(SummaryLine::warning).collect()
 }
 
 /// Removes an app as the owner of the objects that outlive it, such as a container that its record no longer lists.

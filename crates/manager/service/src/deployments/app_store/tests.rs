@@ -198,7 +198,7 @@ fn an_error_does_not_quote_a_password() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_deletion_includes_a_server_with_data_whose_agent_is_silent() {
+async fn a_deletion_includes_a_silent_server_with_data_and_warns_about_a_lost_one() {
     let mut record: AppRecord = api::json::from_value(cluster::sample::app()).unwrap();
     record.parts[0].server = None;
     let mut report = cluster::sample::report();
@@ -209,4 +209,10 @@ async fn a_deletion_includes_a_server_with_data_whose_agent_is_silent() {
     assert!(!is_included(&state));
     state.reports.insert(server.clone(), Arc::new(api::json::from_value(report).unwrap()));
     assert!(is_included(&state));
+    let warnings = |state: &ClusterState| unreachable_data(state, &record.parts[0], "blog-db.var.lib.mysql");
+    assert!(warnings(&state).is_empty());
+    state.liveness.insert(server.clone(), Liveness::Lost);
+    assert!(!is_included(&state));
+    let text = "volume blog-db.var.lib.mysql stays on s1, which is lost; delete it there when the server is back";
+    assert_eq!(warnings(&state), [SummaryLine::warning(text)]);
 }
