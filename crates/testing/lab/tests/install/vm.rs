@@ -123,8 +123,18 @@ fn install_upgrade_and_purge(release: &str) {
     load.assert_none_lost(50);
     assert!(after[0] == container && after[1] != daemon);
     assert_eq!(debian.sh("roost run --rm tiny -- /bin/true; systemctl show -P NRestarts roost"), "0");
+    check_healing(&debian);
 
     debian.sh(&format!("dpkg --remove roost; test -d /proc/{container} -a -d /var/lib/roost/agent/volumes/data"));
     debian.sh(&format!("dpkg --purge roost; test ! -d /proc/{container}"));
     assert_eq!(debian.sh(&format!("nft list ruleset; {FIND_LEFTOVERS}")), "");
+}
+
+/// Kills the program of a job's only instance, and waits until another one runs.
+fn check_healing(debian: &DebianVm) {
+    let program = || debian.sh("grep -slx sleep /proc/[0-9]*/comm | cut -d/ -f3");
+    debian.sh("roost job add tiny 1 --name worker --stop-timeout 0 -- /bin/sleep 3600");
+    let killed = program();
+    debian.sh(&format!("kill -KILL {killed}"));
+    eventually(TIMEOUT, "the job runs again", || !["", &killed].contains(&program().as_str()));
 }
