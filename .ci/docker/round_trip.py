@@ -17,6 +17,8 @@ from pathlib import Path
 
 # Each row has alternative settings. The unit tests use the same rows.
 SAMPLES = Path(__file__).parents[2] / "crates/docker/dockermap/src/container/settings/samples.json"
+# No machine has this profile. dockerd ignores it if the kernel lacks AppArmor, but Roost never starts such a container.
+MISSING_PROFILE = "apparmor=web"
 # These refer to other objects, which the unit tests lack.
 REFERENCES = [
     [
@@ -69,7 +71,7 @@ def call(method, path, body=None):
 
 def generate(seed):
     choose, body = random.Random(seed), {"Image": "bb", "Cmd": ["sleep", "600"], "HostConfig": {}}
-    for row in json.loads(SAMPLES.read_text()) + REFERENCES:
+    for row in json.loads(SAMPLES.read_text().replace(MISSING_PROFILE, "apparmor=unconfined")) + REFERENCES:
         if choose.random() < 0.5:
             setting = copy.deepcopy(choose.choice(row))
             body["HostConfig"] |= setting.pop("HostConfig", {})
