@@ -15,7 +15,7 @@ pub async fn list(cx: &Context) -> Result<Page> {
     path.extend(cx.value("page").parse::<u64>().ok().map(|before| format!("&before={before}")));
     let mut events: Vec<Event> = cx.get(&path).await?;
     events.reverse();
-    let rows = events.iter().take(ROWS).map(|event| row(cx, event));
+    let rows = events.iter().take(ROWS).map(|event| row(cx, event, &events));
     let mut table = Table::new(&["Time", "Reason", "Object", "Message", "By"], rows.collect());
     let mut page = Page { is_static: !cx.value("page").is_empty(), ..Page::new("Events") };
     if page.is_static {
@@ -33,11 +33,18 @@ pub async fn list(cx: &Context) -> Result<Page> {
     Ok(page)
 }
 
-fn row(cx: &Context, event: &Event) -> Vec<Text> {
+/// Whether an event's object has no page: this event or the object's newest one is its deletion.
+fn is_gone(event: &Event, newest_first: &[Event]) -> bool {
+    let newest = newest_first.iter().find(|other| other.noun == event.noun && other.name == event.name);
+    newest.into_iter().chain([event]).any(|one| matches!(one.reason, EventReason::Deleted | EventReason::Removed))
+}
+
+fn row(cx: &Context, event: &Event, newest_first: &[Event]) -> Vec<Text> {
     let reason = serde_json::json!(event.reason).as_str().unwrap_or_default().replace('_', " ");
-    let object = match event.reason {
-        EventReason::Deleted | EventReason::Removed => Text::Plain(format!("{} {}", event.noun, event.name)),
-        _ => links::link(cx, event.noun, &event.name),
+    let object = if is_gone(event, newest_first) {
+        Text::Plain(format!("{} {}", event.noun, event.name))
+    } else {
+        links::link(cx, event.noun, &event.name)
     };
     // This page always starts with the event, and continues with those before it.
     let own_page = cx.href("/events", &[("page", (event.sequence + 1).to_string().as_str())]);
