@@ -36,7 +36,10 @@ impl Link {
             bind(own.as_raw_fd(), &address)?;
             Ok::<_, nix::Error>(Self { socket: own, mac: address.addr().unwrap_or_default() })
         });
-        opened.unwrap_or_else(|error| panic!("link {name}: {error}"))
+        let link = opened.unwrap_or_else(|error| panic!("link {name}: {error}"));
+        // Until it was bound, the socket received the frames of every interface.
+        link.drain();
+        link
     }
 
     /// Sends a frame unmodified and asserts that it was sent in full.
