@@ -33,7 +33,8 @@ pub async fn list(cx: &Context) -> Result<Page> {
     Ok(page)
 }
 
-/// Whether an event's object has no page: this event or the object's newest one is its deletion.
+/// Whether the object of an event has been deleted, so that a link to it would fail. Only the given events are searched for
+/// the deletion, and an object that was created again under the same name counts as existing.
 fn is_gone(event: &Event, newest_first: &[Event]) -> bool {
     let newest = newest_first.iter().find(|other| other.noun == event.noun && other.name == event.name);
     newest.into_iter().chain([event]).any(|one| matches!(one.reason, EventReason::Deleted | EventReason::Removed))
