@@ -52,7 +52,7 @@ async function crash(tab) {
   await tab.submit({ name: "phones", url: "http://127.0.0.1:9/private-topic", token: "private-token" });
   assert.doesNotMatch(await tab.page.content(), /private-/);
   await tab.follow("Send a test");
-  await tab.pressRun();
+  await tab.page.click("[value=run]");
   await tab.sees("not delivered", "#result");
   assert.doesNotMatch(await tab.text("#result"), /Done/);
 }
@@ -61,7 +61,7 @@ async function tokens(tab, credential) {
   await roost("user grant dev deployer --project shop");
   await tab.follow("Tokens", "Create a token");
   await tab.fill({ user: "dev", description: "laptop", credential });
-  await tab.pressRun();
+  await tab.page.click("[value=run]");
   const deployer = await newTab();
   await deployer.signInWith((await tab.sees(/\S+/, "#result pre"))[0]);
   const offered = (await deployer.crawl()).filter((path) => /^\/do\/(project|backup|server|user|channel-(add|delete))/.test(path));

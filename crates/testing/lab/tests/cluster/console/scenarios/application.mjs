@@ -109,7 +109,7 @@ await scenario(async (tab) => {
 
   await tab.follow("Applications", "Create an application");
   await tab.fill({ name: "store", follow: url });
-  await tab.pressRun();
+  await tab.page.click("[value=run]");
   await tab.sees("there is a stack store already", "#result");
 
   // A later commit keeps the site and the variables.

@@ -19,7 +19,7 @@ async function setInstaller(script) {
 async function begin(tab) {
   await tab.open("/do/balancer-add");
   await tab.fill({ name: "built", backends: "job:web:80", port: "8080" });
-  await tab.pressRun();
+  await tab.page.click("[value=run]");
 }
 
 await scenario(async (tab) => {

@@ -41,10 +41,10 @@ await situations({
     await Promise.all([addJob("typed", "--env-file", "pasted.env"), addJob("pasted")]);
     await tab.open("/do/job-variables?name=pasted");
     await tab.fill({ env: "A=1\nexport B=2" });
-    await tab.pressRun();
+    await tab.page.click("[value=run]");
     await tab.sees(/^2$/, ".gutter .bad");
     await tab.fill({ env: text });
-    await tab.pressRun();
+    await tab.page.click("[value=run]");
     await tab.sees(/line 3: the quotes are part of the value[^]*Done/, "#result");
     assert.deepEqual(await variables("pasted"), await variables("typed"));
     await tab.follow("Continue", "Next");
@@ -59,7 +59,7 @@ await situations({
     const first = await edit(tab, "kept");
     assert.deepEqual([first, await tab.all(".notice")], [[file("${A}"), "A=1"], []]);
     await tab.fill({ file: file(2).replace("command", "comand") });
-    await tab.pressRun();
+    await tab.page.click("[value=run]");
     await tab.sees(/^5$/, ".gutter .bad");
     await tab.screenshots("editor");
     assert.deepEqual(await edit(tab, "kept"), first);
@@ -81,7 +81,7 @@ await situations({
     for (const [name, text] of Object.entries(files)) writeFileSync(`local/${name}`, text);
     await roost("compose --project-directory local up -d");
     assert.deepEqual(await edit(tab, "local"), [files["compose.yaml"], files["compose.override.yaml"], ""]);
-    await tab.pressRun();
+    await tab.page.click("[value=run]");
     await tab.sees(/WORD.* is not set/, "#result");
     await tab.fill({ variables: files[".env"] });
     await tab.page.click("[value=preview]");

@@ -142,15 +142,9 @@ class Tab {
     return text;
   }
 
-  /** Presses the form's main button by keyboard. A click could miss it, because the command line above it grows after an input. */
-  async pressRun() {
-    await this.page.focus("[value=run]");
-    await this.page.keyboard.press("Enter");
-  }
-
   async submit(fields = {}) {
     await this.fill(fields);
-    await Promise.all([this.page.waitForNavigation(), this.pressRun()]);
+    await Promise.all([this.page.waitForNavigation(), this.page.click("[value=run]")]);
   }
 
   /** Types a line into the terminal, once it shows a prompt. */
