@@ -91,7 +91,7 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
             Ok(code)
         }
         Command::Replica { one, server } => {
-            one.set(client, |spec| spec.replica = Some(server.clone()).filter(|server| server.as_str() != "none")).await
+            one.set_replica(client, Some(server).filter(|server| server.as_str() != "none")).await
         }
         Command::Promote { one, force } => one.promote(client, force).await,
         Command::Switch(one) => one.switch(client).await,
@@ -149,6 +149,16 @@ impl InstanceArgs {
         )
         .await
         .map(|_| 0)
+    }
+
+    /// Sets or removes the replica. With automatic fail-over, the manager then waits until a new one could take over.
+    async fn set_replica(&self, client: &Client, server: Option<Name>) -> Result<u8> {
+        let code = self.set(client, |spec| spec.replica.clone_from(&server)).await?;
+        if server.is_some() && !self.change.dry_run && resource::get::<Db>(client, Kind::Db, &self.name).await?.1.lacks_standby()
+        {
+            change::confirm(client, &self.name, Subject::Settings).await?;
+        }
+        Ok(code)
     }
 
     async fn switch(&self, client: &Client) -> Result<u8> {

@@ -150,14 +150,16 @@ fn the_published_ports_of_a_database_must_be_free_on_its_replicas_server() {
 
 #[test]
 fn a_change_waits_for_a_synchronous_replica_and_warns_without_one() {
-    with_image(2, |lab| {
+    with_image(3, |lab| {
         assert_says(lab, &format!("{ADD} --replica s2 --failover auto"), 0, "");
         assert!(ok(lab, "db list").stdout.contains("auto (synchronous)"));
         assert_says(lab, "db set db --failover manual", 0, "");
         assert_says(lab, "db set db --failover auto", 0, "");
         assert!(ok(lab, "db list").stdout.contains("auto (synchronous)"));
+        assert_says(lab, "db replica db s3", 0, "");
+        assert!(ok(lab, "db list").stdout.contains("auto (synchronous)"));
         assert_says(lab, "db set db --failover manual", 0, "");
-        instance_on(lab, "s2").disconnect().unwrap();
+        instance_on(lab, "s3").disconnect().unwrap();
         assert_says(lab, "db set db --failover auto", 0, "the replica of db db is not synchronous yet");
     });
 }
