@@ -7,6 +7,7 @@ use crate::binaries::selection::Directory;
 use api::path;
 use nix::sys::signal::{SigSet, SigmaskHow};
 use std::{
+    collections::BTreeMap,
     io::{self, Read as _},
     net::{Ipv4Addr, Shutdown, TcpStream},
     os::{
@@ -21,9 +22,9 @@ use std::{
 pub const VARIABLES: [&str; 3] = ["NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID"];
 /// The delay between probes during start-up.
 const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// The timeout for one probe of the agent or the manager.
+/// How long a check waits for the agent or the manager. A later response counts at the next check.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The number of probes per watchdog period. There are several, so that a single miss does not cause a restart.
+/// The number of checks per watchdog period. There are several, so that a single miss does not cause a restart.
 const PROBES_PER_PERIOD: u32 = 4;
 
 /// Starts the thread that sends readiness and watchdog messages, if systemd has asked for them.
@@ -57,14 +58,15 @@ impl Reporter {
     }
 
     fn run(&self, watchdog: Option<Duration>) {
-        while self.unresponsive_process().is_some() {
+        let mut round = Round::default();
+        while round.unresponsive(&local_processes(), PROBE_TIMEOUT).is_some() {
             std::thread::sleep(STARTUP_POLL_INTERVAL);
         }
         self.send("READY=1\nSTATUS=running");
         let Some(period) = watchdog else { return };
         loop {
             std::thread::sleep(period / PROBES_PER_PERIOD);
-            match self.unresponsive_process() {
+            match round.unresponsive(&local_processes(), PROBE_TIMEOUT) {
                 None => self.send("WATCHDOG=1\nSTATUS=running"),
                 // The daemon itself ends a trial that does not work.
                 Some(_) if Directory::default().selection().is_some_and(|selection| selection.open_trial().is_some()) => {
@@ -75,25 +77,100 @@ impl Reporter {
         }
     }
 
-    /// Probes this machine's Roost processes, and returns the name of the first that does not respond. The store is
-    /// not probed, because it may wait for other servers.
-    fn unresponsive_process(&self) -> Option<&'static str> {
-        let is_manager = crate::config::load_any_format().is_some_and(|config| config.manager);
-        let parts = [Some(("agent", path::AGENT_PORT)), is_manager.then_some(("manager", path::MANAGER_PORT))];
-        parts.into_iter().flatten().find(|(_, port)| probe(*port).is_err()).map(|(part, _)| part)
-    }
-
     fn send(&self, message: &str) {
         // Ignore a send error, because systemd's own timeouts handle a lost message.
         let _ = self.socket.send_to_addr(message.as_bytes(), &self.address);
     }
 }
 
-/// Checks that the process on a local port is responsive, by waiting for it to close a connection. The kernel accepts connections
-/// even for a hung process, but only a running event loop closes them.
-fn probe(port: u16) -> io::Result<usize> {
-    let mut stream = TcpStream::connect_timeout(&(Ipv4Addr::LOCALHOST, port).into(), PROBE_TIMEOUT)?;
-    stream.set_read_timeout(Some(PROBE_TIMEOUT))?;
-    stream.shutdown(Shutdown::Write)?;
-    stream.read(&mut [0])
+/// Returns the name and the port of each Roost process of this machine. The store is left out, because it may wait for other servers.
+fn local_processes() -> Vec<(&'static str, u16)> {
+    let is_manager = crate::config::load_any_format().is_some_and(|config| config.manager);
+    [Some(("agent", path::AGENT_PORT)), is_manager.then_some(("manager", path::MANAGER_PORT))].into_iter().flatten().collect()
+}
+
+/// One probe of each process, by its port. A round lasts until all processes have responded, so one that is only slow does not
+/// count as hung.
+#[derive(Default)]
+struct Round(BTreeMap<u16, Probe>);
+
+impl Round {
+    /// Waits for the processes that have not responded in this round, and returns the name of the first that still has not.
+    fn unresponsive(&mut self, processes: &[(&'static str, u16)], timeout: Duration) -> Option<&'static str> {
+        let mut first = None;
+        for (name, port) in processes {
+            if self.0.entry(*port).or_default().wait(*port, timeout).is_err() {
+                first = first.or(Some(*name));
+            }
+        }
+        if first.is_none() {
+            self.0.clear();
+        }
+        first
+    }
+}
+
+/// A connection that a process has to close. The kernel accepts connections even for a hung process, but only a running event loop
+/// closes them.
+#[derive(Default)]
+enum Probe {
+    #[default]
+    Unsent,
+    Sent(TcpStream),
+    Answered,
+}
+
+impl Probe {
+    /// Waits for the response. The connection stays open after a timeout, so that the next call finds a late response.
+    fn wait(&mut self, port: u16, timeout: Duration) -> io::Result<()> {
+        if let Self::Unsent = self {
+            let stream = TcpStream::connect_timeout(&(Ipv4Addr::LOCALHOST, port).into(), timeout)?;
+            stream.set_read_timeout(Some(timeout))?;
+            stream.shutdown(Shutdown::Write)?;
+            *self = Self::Sent(stream);
+        }
+        let Self::Sent(stream) = self else { return Ok(()) };
+        let read = stream.read(&mut [0]);
+        match &read {
+            Ok(_) => *self = Self::Answered,
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+            Err(_) => *self = Self::Unsent,
+        }
+        read.map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::net::TcpListener;
+
+    const TIMEOUT: Duration = Duration::from_millis(50);
+
+    fn listen() -> (TcpListener, u16) {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let port = listener.local_addr().unwrap().port();
+        (listener, port)
+    }
+
+    #[test]
+    fn a_late_response_counts_once() {
+        let ((agent, agent_port), (manager, manager_port)) = (listen(), listen());
+        let (processes, mut round) = ([("agent", agent_port), ("manager", manager_port)], Round::default());
+        assert_eq!(round.unresponsive(&processes, TIMEOUT), Some("agent"));
+        drop(agent.accept().unwrap());
+        assert_eq!(round.unresponsive(&processes, TIMEOUT), Some("manager"));
+        drop(manager.accept().unwrap());
+        assert_eq!(round.unresponsive(&processes, TIMEOUT), None);
+        assert_eq!(round.unresponsive(&processes, TIMEOUT), Some("agent"));
+    }
+
+    #[test]
+    fn a_round_does_not_wait_for_a_manager_that_was_demoted() {
+        let ((agent, agent_port), (_manager, manager_port)) = (listen(), listen());
+        let (processes, mut round) = ([("agent", agent_port), ("manager", manager_port)], Round::default());
+        assert_eq!(round.unresponsive(&processes, TIMEOUT), Some("agent"));
+        drop(agent.accept().unwrap());
+        assert_eq!(round.unresponsive(&processes[..1], TIMEOUT), None);
+    }
 }
