@@ -1,6 +1,6 @@
 // Forms and live pages cope with ended sessions, other users, repeated clicks, the Back button and lists that change.
 import assert from "node:assert/strict";
-import { writeFileSync } from "node:fs";
+import { mkdirSync, writeFileSync } from "node:fs";
 import { roost, until } from "../support/cluster.mjs";
 import { situations } from "../support/situations.mjs";
 
@@ -68,12 +68,15 @@ await situations({
   },
 
   async "a change continues when its tab is closed"(tab) {
-    await roost("run -d --name slow --stop-timeout 3 tiny /bin/sh -c", "trap 'echo stopping' TERM; echo started; while :; do sleep 1; done");
+    // The stop lasts until the tab is closed. Chromium can hang if a window closes while its page goes on to the result.
+    mkdirSync("slow");
+    const script = "trap 'echo stopping; until rm /slow/go; do sleep 1; done 2>&-; exit' TERM; echo started; while :; do sleep 1; done";
+    await roost(`run -d --name slow --stop-timeout 120 -v ${process.cwd()}/slow:/slow tiny /bin/sh -c`, script);
     await tab.open("/do/container-restart?name=slow");
     await tab.page.click("[value=run]");
     await until("the signal", async () => (await roost("logs slow")).includes("stopping"));
-    // Closing the whole window also ends a page that is navigating.
     await tab.page.browserContext().close();
+    writeFileSync("slow/go", "");
     await until("the start", async () => /stopping.*started/s.test(await roost("logs slow")));
   },
 
