@@ -16,6 +16,7 @@
 
 mod bgp;
 mod build_network;
+mod checksum;
 mod error;
 mod firewall;
 mod identifiers;

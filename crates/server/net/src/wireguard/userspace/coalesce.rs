@@ -3,10 +3,8 @@
 //! The packets stay in the buffer where they were decrypted. The kernel receives the first packet's headers and the payloads of
 //! all.
 
-use super::{
-    checksum::{TCP_CHECKSUM, fold, is_valid_tcp, pseudo_header, write_ipv4_checksum},
-    gso::{GsoHeader, PUSH},
-};
+use super::gso::{GsoHeader, PUSH};
+use crate::checksum::{TCP_CHECKSUM, fold, is_valid_tcp, pseudo_header, write_ipv4_checksum};
 use std::{io::IoSlice, ops::Range};
 
 /// The maximum size of a packet, which the IPv4 length field limits.

@@ -2,7 +2,7 @@
 //! to segment it (`linux/virtio_net.h`), and accepts such packets too. One system call and one pass through the kernel thus
 //! handle about forty packets.
 
-use super::checksum::{TCP_CHECKSUM, fold, pseudo_header, sum, write_ipv4_checksum};
+use crate::checksum::{TCP_CHECKSUM, fold, pseudo_header, sum, write_ipv4_checksum};
 
 /// The size of the virtio header before each packet.
 pub const HEADER: usize = 10;

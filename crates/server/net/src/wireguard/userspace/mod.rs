@@ -9,7 +9,6 @@
 //! `coalesce`, `outbox`, `udp`).
 
 mod allowed_ips;
-mod checksum;
 mod coalesce;
 mod control;
 mod gso;

@@ -1,10 +1,10 @@
 //! Tests that segmenting and coalescing preserve packets of any size.
 
 use super::{
-    checksum::{fold, is_valid_tcp, sum, write_ipv4_checksum},
     coalesce::{Merger, Sink},
     gso::{GsoHeader, HEADER, PUSH},
 };
+use crate::checksum::{fold, is_valid_tcp, sum, write_ipv4_checksum};
 use proptest::prelude::*;
 use std::io::IoSlice;
 
@@ -119,7 +119,7 @@ fn unrelated_damaged_or_reordered_packets_are_not_merged() {
 #[test]
 fn a_partial_checksum_is_completed() {
     let (headers, mut packet) = large_packet(false, 0, &[1, 2, 3]);
-    let begun = fold(super::checksum::pseudo_header(&packet, 6, packet.len() - 20));
+    let begun = fold(crate::checksum::pseudo_header(&packet, 6, packet.len() - 20));
     packet[36..38].copy_from_slice(&begun.to_ne_bytes());
     let mut header = GsoHeader::for_tcp(20, headers, 0, false).write();
     header[1] = 0;
