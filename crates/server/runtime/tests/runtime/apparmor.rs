@@ -7,7 +7,7 @@ use crate::{
 };
 use driver::runtime::{PodRun, PodState};
 use model::{spec::Privileges, stream::ExecRequest};
-use std::fs;
+use std::{fs, os::unix::fs::PermissionsExt as _};
 
 /// Installs the parser from the unpacked package in `$0`, and runs the other arguments.
 const WITH_APPARMOR: &str = r#"mount -t securityfs securityfs /sys/kernel/security
@@ -55,6 +55,7 @@ fn profiles_are_enforced() {
         the_profile_guards_the_kernel_s_settings();
         a_named_profile_applies_once_it_is_loaded();
         containers_start_without_a_parser_and_keep_their_state();
+        the_profile_is_compiled_only_if_it_is_missing_or_different();
     } else {
         assert!(run_in_vm(&["--ignored", "profiles_are_enforced"]).contains("1 passed"));
     }
@@ -142,4 +143,21 @@ fn containers_start_without_a_parser_and_keep_their_state() {
     assert_state(&bed, &start(&bed, |_| ()), CONFINED);
     assert_state(&bed, &earlier, FREE);
     assert_eq!(bed.rt().stop(earlier.id, NO_GRACE).unwrap().state, PodState::Stopped);
+}
+
+fn the_profile_is_compiled_only_if_it_is_missing_or_different() {
+    let parser = "/usr/sbin/apparmor_parser";
+    fs::rename(parser, format!("{parser}.real")).unwrap();
+    fs::write(parser, "#!/bin/sh\necho >>/run/parsed\nexec \"$0.real\" \"$@\"\n").unwrap();
+    fs::set_permissions(parser, fs::Permissions::from_mode(0o755)).unwrap();
+    let runs_after_install = || {
+        runtime::install_apparmor().unwrap();
+        fs::read_to_string("/run/parsed").unwrap().lines().count()
+    };
+    runtime::remove_apparmor();
+    assert_eq!([runs_after_install(), runs_after_install()], [1, 1]);
+    fs::write("/etc/apparmor.d/roost", "# the profile of another version").unwrap();
+    assert_eq!([runs_after_install(), runs_after_install()], [2, 2]);
+    fs::write("/sys/kernel/security/apparmor/.remove", "roost-default").unwrap();
+    assert_eq!(runs_after_install(), 3);
 }

@@ -50,8 +50,12 @@ impl From<io::Error> for AppArmorGap {
 }
 
 /// Loads this version's profile, which replaces an earlier one also for running containers, and saves it for AppArmor's tools.
+/// The agent waits for this when it starts, so a profile that is loaded and saved is not compiled again.
 pub fn install() -> Result<(), AppArmorGap> {
     check_unconfined()?;
+    if is_saved() && is_loaded().unwrap_or(false) {
+        return Ok(());
+    }
     match load("--replace") {
         Ok(()) => save().unwrap_or_else(|error| tracing::warn!(%error, "aa-remove-unknown would unload Roost's profile")),
         Err(gap) if is_loaded()? => tracing::warn!(%gap, "containers get the AppArmor profile that is already loaded"),
@@ -126,13 +130,17 @@ fn text() -> String {
     if Path::new(ABI_FILE).exists() { format!("abi <abi/3.0>,\n\n{RULES}") } else { RULES.to_owned() }
 }
 
+/// Whether [`FILE`] has this version's profile. It is written only after the kernel has loaded that profile.
+fn is_saved() -> bool {
+    fs::read_to_string(FILE).is_ok_and(|saved| saved == text())
+}
+
 fn save() -> io::Result<()> {
-    let text = text();
-    if fs::read_to_string(FILE).is_ok_and(|saved| saved == text) {
+    if is_saved() {
         return Ok(());
     }
     let mut file = fs::File::create(NEW_FILE)?;
-    file.write_all(text.as_bytes())?;
+    file.write_all(text().as_bytes())?;
     file.sync_all()?;
     fs::rename(NEW_FILE, FILE)
 }
