@@ -128,7 +128,7 @@ impl Table {
         }
         self.netfilter.delete_stale_flows(&wanted.udp_changes(former))?;
         if wanted.has_new_exclusive_backend(former) {
-            resets::reset(&mut self.netfilter, &|to, translated_to| wanted.is_superseded(to, translated_to));
+            resets::reset(&mut self.netfilter, &|to, translated_to| wanted.exclusive_backend(to, translated_to));
         }
         let now = self.netfilter.generation()?;
         let steps = u32::from(text.is_some());

@@ -2,6 +2,7 @@
 //! sysctls.
 
 pub mod events;
+mod half_open;
 pub mod ipv6;
 pub mod nat_table;
 pub mod netfilter;

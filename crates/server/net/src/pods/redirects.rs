@@ -116,7 +116,7 @@ impl Pod {
 }
 
 /// Loads rules into the namespace at `path`, and makes its UDP flows follow those that differ from `former`. TCP connections
-/// to an address in `backends` are reset unless they lead to its backend.
+/// to an address in `backends` are reset unless its backend has them.
 fn load(path: &Path, rules: &[Redirect], former: &[Redirect], backends: &BTreeMap<IpAddr, IpAddr>) -> Result<Option<Netfilter>> {
     let Some(file) = namespace::open(path)? else { return Ok(None) };
     let mut targets: BTreeMap<IpAddr, IpAddr> = BTreeMap::new();
@@ -133,9 +133,7 @@ fn load(path: &Path, rules: &[Redirect], former: &[Redirect], backends: &BTreeMa
             netfilter.delete_misdirected_flows(&targets)?;
         }
         if !backends.is_empty() && resets::may_have_connection(&|address| backends.contains_key(&address)) {
-            resets::reset(&mut netfilter, &|to, translated_to| {
-                backends.get(&to.ip()).is_some_and(|own| *own != translated_to.ip())
-            });
+            resets::reset(&mut netfilter, &|to, _| backends.get(&to.ip()).copied());
         }
         Ok(Some(netfilter))
     })

@@ -23,17 +23,17 @@ fn route(protocol: Protocol, port: u16, targets: &[&str]) -> Route {
 }
 
 #[test]
-fn only_connections_to_a_former_exclusive_backend_are_superseded() {
+fn only_connections_through_an_exclusive_route_have_its_backend() {
     let rules = |targets: &[&str]| {
         let published = Route { exclusive: true, ..route(Protocol::Tcp, 5432, targets) };
         ruleset(vec![], vec![Route { vip: Some([10, 88, 0, 9].into()), ..published.clone() }, published])
     };
     let (vacant, served) = (rules(&[]), rules(&["10.88.2.2:5432"]));
-    for (to, led_to, is_superseded) in [
+    for (to, led_to, is_routed) in [
         ("10.88.0.9:5432", "10.88.3.2:5432", true),
         ("192.168.0.1:5432", "10.88.3.2:5432", true),
         ("10.88.1.1:5432", "10.88.3.2:5432", true),
-        ("10.88.0.9:5432", "10.88.2.2:5432", false),
+        ("10.88.0.9:5432", "10.88.2.2:5432", true),
         ("10.88.0.8:5432", "10.88.3.2:5432", false),
         ("10.88.3.2:5432", "10.88.3.2:5432", false),
         ("192.168.0.1:80", "10.88.3.2:80", false),
@@ -41,8 +41,8 @@ fn only_connections_to_a_former_exclusive_backend_are_superseded() {
         ("192.168.0.1:5432", "172.17.0.2:5432", false),
     ] {
         let (to, led_to) = (to.parse().unwrap(), led_to.parse().unwrap());
-        assert_eq!(served.is_superseded(to, led_to), is_superseded, "{to} to {led_to}");
-        assert!(!vacant.is_superseded(to, led_to));
+        assert_eq!(served.exclusive_backend(to, led_to), is_routed.then(|| [10, 88, 2, 2].into()), "{to} to {led_to}");
+        assert_eq!(vacant.exclusive_backend(to, led_to), None);
     }
     assert!(served.has_new_exclusive_backend(None) && served.has_new_exclusive_backend(Some(&vacant)));
     assert!(!served.has_new_exclusive_backend(Some(&served)) && !vacant.has_new_exclusive_backend(Some(&served)));
