@@ -182,6 +182,8 @@ impl Cluster {
         self.load().await?;
         self.begin_term();
         migrate::run(&self, format).await.map_err(OpenError::Migrate)?;
+        let presumed = plan::presumed_ready(&self.state(), |server| self.was_silent(server));
+        self.cache().update(|cached| cached.state.presumed_ready = presumed);
         events::replication::start(&self, &self.0.scope);
         self.0.scope.component("audit log", audit::run(self.clone()));
         Ok(self)

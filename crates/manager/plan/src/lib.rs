@@ -47,12 +47,13 @@ pub use network::ipv6::ipv6_addresses;
 pub use network::job_vip::{virtual_address, virtual_addresses};
 pub use network::lease::validate_attachments;
 pub use network::mesh::{Origin, detect_nat};
+pub use network::presumed_ready::presumed_ready;
 pub use network::published_ports::{
     check_starts, choose_ports, port_conflicts, port_publisher, ports_in_use, ports_taken, store_port_publisher,
     wireguard_port_publisher,
 };
 pub use network::routes::{has_serving_primary, routes};
-pub use network::services::{Offering, RunningOffer, check_state, offerings, offerings_on, services};
+pub use network::services::{Offering, RunningOffer, offerings, offerings_on, services};
 pub use network::subnet::next_subnet;
 pub use planner::assignment::{ClusterTables, Impact, Refreshed, ServerFeed, assignment, assignments, has_all_reports};
 pub use planner::changes::Changes;

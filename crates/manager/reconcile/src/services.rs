@@ -145,7 +145,7 @@ fn node(server: &ServerSpec) -> Entry {
 /// Returns the services and checks of the instances on one server, with the names that their projects know.
 fn entries(offerings: &[Offering<'_>]) -> Offered {
     let mut running: Vec<_> = offerings.iter().filter_map(|own| Some((own, own.running.as_ref()?))).collect();
-    running.order_by_key(|(_, open)| (open.report.started, open.instance));
+    running.order_by_key(|(_, open)| (open.report.and_then(|report| report.started), open.instance));
     let mut taken = BTreeSet::new();
     let offered = running.into_iter().flat_map(|(own, open)| {
         // During an upgrade, an instance and its replacement have one name and may run on one server.
@@ -193,15 +193,10 @@ fn services(own: &Offering<'_>, open: &RunningOffer<'_>, label: &str) -> Vec<Ent
                 ..Check::default()
             })
         };
-        out.push(check(prefix.clone(), "container", open.health, open.report.message.as_ref()));
+        out.push(check(prefix.clone(), "container", open.health, open.report.and_then(|report| report.message.as_ref())));
         out.extend(own.offers.checks.keys().map(|name| {
-            let found = open.report.checks.get(name);
-            check(
-                format!("{prefix}:{name}"),
-                name.as_str(),
-                plan::check_state(open.report, name),
-                found.and_then(|found| found.output.as_ref()),
-            )
+            let (state, output) = open.check(name);
+            check(format!("{prefix}:{name}"), name.as_str(), state, output)
         }));
     }
     out

@@ -112,6 +112,8 @@ pub struct ClusterState {
     pub unwritable_databases: OrdSet<Name>,
     /// Soft state: the latest report of each server.
     pub reports: OrdMap<Name, Arc<Report>>,
+    /// Soft state: for each server, the sorted instances that get traffic until it reports to this manager or is lost.
+    pub presumed_ready: OrdMap<Name, Arc<[InstanceId]>>,
     /// Soft state: whether each server is up.
     pub liveness: OrdMap<Name, Liveness>,
     /// Soft state: servers that were lost and may still run instances that are no longer in the plan. A server leaves this set
@@ -249,6 +251,12 @@ impl ClusterState {
     /// Whether the instance is ready and its server is not lost.
     pub fn is_ready(&self, placement: &Placement) -> bool {
         self.liveness(&placement.server) != Liveness::Lost && self.report_of(placement).is_some_and(InstanceReport::is_ready)
+    }
+
+    /// Whether an instance gets traffic although its server has not reported to this manager yet.
+    pub fn is_presumed_ready(&self, placement: &Placement) -> bool {
+        let is_listed = |ids: &Arc<[InstanceId]>| ids.binary_search(&placement.id).is_ok();
+        !self.reports.contains_key(&placement.server) && self.presumed_ready.get(&placement.server).is_some_and(is_listed)
     }
 
     /// Whether the server's latest report lists an instance that the plan does not place there. Also true if there is no report.

@@ -166,6 +166,7 @@ impl StateCache {
                 cached.state.liveness.insert(server.clone(), liveness);
                 if liveness == Liveness::Lost {
                     cached.state.strays.insert(server.clone());
+                    cached.state.presumed_ready.remove(server);
                 }
                 cached.mark_changed();
             }

@@ -75,6 +75,7 @@ fn apply_event(cached: &mut CachedState, event: Event) -> Result<(), OpenError> 
             fresh.apply_changes(entries.iter().filter(|entry| !is_uncached(&entry.key)).map(as_change))?;
             fresh.state.revision = revision;
             fresh.state.reports = std::mem::take(&mut cached.state.reports);
+            fresh.state.presumed_ready = std::mem::take(&mut cached.state.presumed_ready);
             fresh.state.liveness = std::mem::take(&mut cached.state.liveness);
             fresh.state.set_site_health(std::mem::take(&mut cached.state.site_health));
             fresh.state.unwritable_databases = std::mem::take(&mut cached.state.unwritable_databases);

@@ -17,6 +17,7 @@ pub mod paths;
 pub mod policies;
 pub(crate) mod pools;
 pub mod port_ranges;
+pub(crate) mod presumed_ready;
 pub(crate) mod published_ports;
 pub(crate) mod routes;
 pub(crate) mod services;

@@ -12,7 +12,7 @@ use api::{
         index::{PlacementIndex, WorkloadSpec},
         server::Liveness,
     },
-    plan::{Owner, Wanted},
+    plan::{Owner, Placement, Wanted},
     primitives::name::InstanceId,
     project::ProjectScope,
     report::{CheckState, Health, InstanceReport, Phase},
@@ -43,8 +43,17 @@ pub struct RunningOffer<'a> {
     pub health: CheckState,
     /// The worst result of the health check and all service checks. It decides whether the instance gets traffic.
     pub state: CheckState,
-    /// The agent's latest report about the instance.
-    pub report: &'a InstanceReport,
+    /// The agent's latest report about the instance, or `None` if the instance is presumed ready.
+    pub report: Option<&'a InstanceReport>,
+}
+
+impl<'a> RunningOffer<'a> {
+    /// Returns the state and the output of one of the instance's checks.
+    pub fn check(&self, name: &Name) -> (CheckState, Option<&'a String>) {
+        let Some(report) = self.report else { return (CheckState::Passing, None) };
+        // A check without a reported result is critical.
+        report.checks.get(name).map_or((CheckState::Critical, None), |check| (check.state, check.output.as_ref()))
+    }
 }
 
 /// Returns the services and checks of every instance that declares any, including instances that are not running.
@@ -62,7 +71,7 @@ fn offerings_of<'a>(state: &'a ClusterState, workloads: impl Iterator<Item = Wor
             let is_there = !matches!(view.observe(placement), ObservedState::Lost | ObservedState::NoServer);
             let at =
                 workload.template_of(placement).filter(|_| is_there).and_then(|template| address(state, template, placement));
-            let running = at.and_then(|address| running_offer(placement.id, view.report(placement)?, offers, address));
+            let running = at.and_then(|address| running_offer(state, placement, offers, address));
             all.push(Offering {
                 container: workload.owner().instance_name(placement),
                 server: Some(&placement.server),
@@ -92,30 +101,24 @@ pub fn offerings_on<'a>(state: &'a ClusterState, index: &'a PlacementIndex, serv
             return None;
         }
         let address = address(state, spec.template_of(placement)?, placement)?;
-        let running = Some(running_offer(placement.id, state.report_of(placement)?, offers, address)?);
+        let running = Some(running_offer(state, placement, offers, address)?);
         let container = placed.workload.owner().instance_name(placement);
         Some(Offering { container, server: Some(&placement.server), offers, running })
     });
     running.collect()
 }
 
-fn running_offer<'a>(
-    instance: InstanceId,
-    report: &'a InstanceReport,
-    offers: &Offers,
-    address: Ipv4Addr,
-) -> Option<RunningOffer<'a>> {
-    if report.phase != Phase::Running || report.health == Health::Starting {
-        return None;
-    }
-    let health = if report.health == Health::Healthy { CheckState::Passing } else { CheckState::Critical };
-    let state = offers.checks.keys().map(|name| check_state(report, name)).max().unwrap_or(health).max(health);
-    Some(RunningOffer { instance, address, health, state, report })
-}
-
-/// Returns the state of one of an instance's checks. A check without a reported result is critical.
-pub fn check_state(report: &InstanceReport, check: &Name) -> CheckState {
-    report.checks.get(check).map_or(CheckState::Critical, |check| check.state)
+fn running_offer<'a>(state: &'a ClusterState, one: &Placement, offers: &Offers, address: Ipv4Addr) -> Option<RunningOffer<'a>> {
+    let report = state.report_of(one);
+    let health = match report {
+        None if state.is_presumed_ready(one) => CheckState::Passing,
+        Some(report) if report.phase == Phase::Running && report.health != Health::Starting => {
+            if report.health == Health::Healthy { CheckState::Passing } else { CheckState::Critical }
+        }
+        _ => return None,
+    };
+    let offer = RunningOffer { instance: one.id, address, health, state: health, report };
+    Some(RunningOffer { state: offers.checks.keys().map(|name| offer.check(name).0).fold(health, Ord::max), ..offer })
 }
 
 /// Lists the services and checks in a scope for display: services first, then checks, each sorted by name.
@@ -147,8 +150,8 @@ fn service_views(own: &Offering<'_>) -> Vec<ServiceView> {
     });
     let checks = own.offers.checks.iter().map(|(name, check)| ServiceView {
         probe: Some(check.probe.clone()),
-        state: own.running.as_ref().map(|open| check_state(open.report, name)),
-        output: own.running.as_ref().and_then(|open| open.report.checks.get(name)?.output.clone()),
+        state: own.running.as_ref().map(|open| open.check(name).0),
+        output: own.running.as_ref().and_then(|open| open.check(name).1.cloned()),
         ..line(ServiceKind::Check, name)
     });
     services.chain(checks).collect()

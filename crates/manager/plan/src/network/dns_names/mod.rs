@@ -116,9 +116,14 @@ pub(crate) fn routable<'a>(view: &ClusterView<'_>, slot: &'a [Placement]) -> Opt
     slot.iter().filter(|placement| is_routable(view, placement)).max_by_key(|placement| placement.id)
 }
 
-/// Whether DNS names and routes may point to this instance. It must be ready and meant to run.
+/// Whether DNS names and routes may point to this instance. It must be meant to run, and be ready or presumed ready.
 pub(crate) fn is_routable(view: &ClusterView<'_>, placement: &Placement) -> bool {
-    placement.wanted == Wanted::Run && view.observe(placement) == ObservedState::Serving
+    placement.wanted == Wanted::Run
+        && match view.observe(placement) {
+            ObservedState::Serving => true,
+            ObservedState::Pending => view.state.is_presumed_ready(placement),
+            _ => false,
+        }
 }
 
 /// Returns the addresses at which containers reach a web server: its floating IP, or else the addresses of its servers that are

@@ -39,7 +39,8 @@ impl DatabaseRoutes {
     fn new(view: &ClusterView<'_>, record: &Record) -> Option<Self> {
         let Spec::Db(db) = &record.spec else { return None };
         let (vip, container) = (db.history.address?, view.state.containers.get(&record.name)?);
-        let primary = current_primary(view.state, &record.name, db).filter(|at| is_routable(view, at));
+        // A primary is never presumed ready, because a new one is read-only until it is.
+        let primary = current_primary(view.state, &record.name, db).filter(|at| is_routable(view, at) && view.state.is_ready(at));
         let route = |listener: Listener, port: u16| {
             let target = primary.map(|at| Backend::from(SocketAddrV4::new(at.address, port)));
             Route { exclusive: true, ..listener.route(Vec::from_iter(target)) }

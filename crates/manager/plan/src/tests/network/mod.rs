@@ -7,6 +7,7 @@ mod names_on_demand;
 pub mod path_check;
 pub mod paths;
 mod policies;
+mod presumed_ready;
 mod stack_names;
 mod subsets;
 pub mod user_networks;

@@ -60,7 +60,7 @@ impl Followers {
         let Some(heard) = self.heard.lock().ignore_poison().get(&server.key_fingerprint).copied() else { return false };
         let validity = Span::millis(VALIDITY.0 + VALIDITY_PER_SERVER_MILLIS * state.servers.len() as u64);
         let is_heard = heard >= last_beat.after(MIN_LEAD) && Timestamp(base::env::steady_millis()) <= heard.after(validity);
-        // Without a report, its instances are in no DNS name or route, and only replacements can serve.
+        // Without a report, its instances are only presumed ready, which must not last.
         is_heard && state.reports.contains_key(&server.name) && !has_replicated_volume(state, &server.name)
     }
 }

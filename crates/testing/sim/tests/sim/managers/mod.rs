@@ -7,6 +7,7 @@ mod copies;
 mod disks;
 pub mod fixtures;
 mod floating_ips;
+mod late_agents;
 mod membership;
 mod overlapping_changes;
 mod quorum;
