@@ -45,7 +45,7 @@ pub struct AutopilotArgs {
     /// For an app: build its image from Debian's packages instead of pulling it
     #[arg(long, value_name = "ORIGIN", value_parser = ["packages"])]
     pub from: Option<String>,
-    /// Forget the flags and variables of earlier runs, except for the databases and the repository of the backups
+    /// Forget the flags and variables of earlier runs, except for --folder, the databases and the repository of the backups
     #[arg(long)]
     pub reset: bool,
     /// Run the release command and replace all instances, even if nothing has changed
