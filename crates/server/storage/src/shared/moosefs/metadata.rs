@@ -27,9 +27,14 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Returns the number of the last change in a directory of metadata. It is 0 if there is no metadata to apply changes to.
 pub fn version(directory: &Path) -> u64 {
-    let files = |start: &'static str| entries(directory).filter(move |name| name.starts_with(start));
-    let Some(saved) = files("metadata").filter_map(|name| last_saved(&directory.join(name))).max() else { return 0 };
-    files("changelog").filter_map(|name| last_logged(&directory.join(name))).fold(saved.max(1), u64::max)
+    let Some(saved) = newest_saved(directory) else { return 0 };
+    let logs = entries(directory).filter(|name| name.starts_with("changelog"));
+    logs.filter_map(|name| last_logged(&directory.join(name))).fold(saved.max(1), u64::max)
+}
+
+/// Returns the last change that the newest complete metadata file in a directory contains.
+pub fn newest_saved(directory: &Path) -> Option<u64> {
+    entries(directory).filter(|name| name.starts_with("metadata")).filter_map(|name| last_saved(&directory.join(name))).max()
 }
 
 /// Returns the last change that a complete metadata file contains. The file's signature is followed by the number of the next one.
@@ -45,10 +50,13 @@ pub fn last_saved(path: &Path) -> Option<u64> {
 }
 
 /// Returns the number of the last complete line of a change log.
-fn last_logged(path: &Path) -> Option<u64> {
-    let (_, tail) = read_tail(path).ok()?;
-    let text = String::from_utf8_lossy(&tail);
-    text.rsplit_once('\n')?.0.lines().rev().find_map(|line| line.split_once(": ")?.0.parse().ok())
+pub fn last_logged(path: &Path) -> Option<u64> {
+    read_tail(path).ok()?.1.rsplit(|byte| *byte == b'\n').skip(1).find_map(change_number)
+}
+
+/// Returns the number with which a line of a change log starts.
+pub fn change_number(line: &[u8]) -> Option<u64> {
+    std::str::from_utf8(&line[..line.iter().position(|byte| *byte == b':')?]).ok()?.parse().ok()
 }
 
 /// Returns the offset and the bytes of the end of a change log.

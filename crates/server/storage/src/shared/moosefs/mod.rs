@@ -3,6 +3,7 @@
 //!
 //! *Invariant:* the master runs only while it can write, and never starts from older metadata than a metalogger has.
 
+mod change_logs;
 mod metadata;
 mod protocol;
 
@@ -264,6 +265,9 @@ impl Node<'_> {
                 return Ok(stopped(&why));
             }
             metadata::drop_incomplete_lines(&meta)?;
+            if let Some(why) = change_logs::close_gaps(&meta)? {
+                return Ok(stopped(&why));
+            }
         }
         if !daemon.is_running() && (restore.is_running() || !meta.join(METADATA).exists()) {
             restore.ensure(command.arg("restore"))?;

@@ -141,6 +141,26 @@ fn a_moosefs_master_recovers_from_a_change_log_with_an_incomplete_line() {
 }
 
 #[test]
+#[ignore = "long: waits for a pool to heal"]
+fn a_moosefs_metalogger_that_has_continued_an_incomplete_line_can_be_promoted() {
+    let pool = &Fixture::new("moosefs");
+    let parts = pool.spec().parts;
+    pool.fail_disk(&parts[0]);
+    pool.wait_for("the master stops", |health| health.state == StorageState::Down);
+    // A metalogger flushes its log once a second, and would write to the file that sed replaces.
+    std::thread::sleep(std::time::Duration::from_secs(3));
+    // Each metalogger has written only a part of its twentieth change, and has downloaded that change when it started again.
+    let script = r#"cd "$0/meta"; head -n 20 changelog_ml.0.mfs >changelog_ml_back.1.mfs
+        sed -i '20{s/.....$//;N;s/\n//}' changelog_ml.0.mfs"#;
+    for logger in &parts[1..] {
+        pool.lab.exec_on(logger.server.as_str(), &["sh", "-ec", script, &logger.path]).run().assert_code(0);
+    }
+    eventually(TIMEOUT * 2, "a metalogger is promoted", || pool.change("pool promote tank").is_ok());
+    pool.wait_for_writes(3);
+    pool.assert_nothing_lost("s1", 0);
+}
+
+#[test]
 #[ignore = "long: copies from a busy pool"]
 fn a_backup_keeps_a_file_that_other_servers_replace_all_the_time() {
     let pool = &Fixture::new("gluster");
