@@ -156,6 +156,15 @@ impl<'a> ClusterView<'a> {
         }
     }
 
+    /// Whether an instance is ready or presumed ready.
+    pub fn is_ready_for_traffic(&self, placement: &Placement) -> bool {
+        match self.observe(placement) {
+            ObservedState::Serving => true,
+            ObservedState::Pending => self.state.is_presumed_ready(placement),
+            _ => false,
+        }
+    }
+
     fn observe_on_live_server(report: &InstanceReport) -> ObservedState {
         match (report.phase, report.health) {
             (Phase::Failed | Phase::Exited, _) => ObservedState::Ended,

@@ -6,10 +6,7 @@ mod stacks;
 mod vservices;
 mod workload;
 
-use crate::{
-    network::changed_slots,
-    planner::cluster_view::{ClusterView, ObservedState},
-};
+use crate::{network::changed_slots, planner::cluster_view::ClusterView};
 use api::{
     ClusterState, Name, Timestamp,
     assignment::NameTable,
@@ -118,12 +115,7 @@ pub(crate) fn routable<'a>(view: &ClusterView<'_>, slot: &'a [Placement]) -> Opt
 
 /// Whether DNS names and routes may point to this instance. It must be meant to run, and be ready or presumed ready.
 pub(crate) fn is_routable(view: &ClusterView<'_>, placement: &Placement) -> bool {
-    placement.wanted == Wanted::Run
-        && match view.observe(placement) {
-            ObservedState::Serving => true,
-            ObservedState::Pending => view.state.is_presumed_ready(placement),
-            _ => false,
-        }
+    placement.wanted == Wanted::Run && view.is_ready_for_traffic(placement)
 }
 
 /// Returns the addresses at which containers reach a web server: its floating IP, or else the addresses of its servers that are

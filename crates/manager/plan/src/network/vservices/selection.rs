@@ -1,7 +1,7 @@
 //! Finds the instances that a virtual service selects.
 
 use crate::{
-    network::{address::instance_at, dns_names::is_routable},
+    network::address::instance_at,
     planner::cluster_view::{ClusterView, ObservedState},
     workload::{
         Workload,
@@ -127,7 +127,7 @@ pub(super) fn endpoints_of<'a>(
             (network, _) => placement.primary_address(network)?,
         };
         let ports = spec.ports.iter().map(|port| port.target_in(&template.ports)).collect();
-        let ready = is_routable(view, placement);
+        let ready = view.is_ready_for_traffic(placement);
         Some(Endpoint { owner: workload.owner(), placement, template, name, address, ready, ports })
     };
     let running = among.iter().filter(|one| one.wanted == Wanted::Run && !workload.is_predecessor(one));
