@@ -15,6 +15,9 @@ use std::{
 const QUIET_ROUNDS: u64 = 2;
 /// For how many rounds the visitors are remembered. That is shorter than the default delay of alerts, so one burst fires none.
 const VISITOR_ROUNDS: usize = 4;
+/// For how many rounds a new page's visitors may include those of its previous backend. A web server loads a route a moment after
+/// the change, and writes its log up to a second late.
+const MIXED_ROUNDS: u64 = 2;
 /// The most backends of one page that are requested in one round.
 const MAX_MEMBERS: usize = 8;
 /// The fewest lost requests that count as a fault. They must also be a quarter of the latest requests.
@@ -44,7 +47,8 @@ pub(super) struct PageWatch {
     pub members: BTreeMap<SocketAddrV4, MemberWatch>,
     /// Whether any request for the page has been answered.
     pub has_answered: bool,
-    /// Whether the site has answered all its visitors in a round that began with a failure of this page.
+    /// Whether the site has answered all its visitors in a round that began with a failure of this page. What one of the
+    /// first [`MIXED_ROUNDS`] shows lasts only until the next round.
     fails_alone: bool,
     /// The round of the latest request.
     pub round: Option<u64>,
@@ -76,6 +80,7 @@ impl SiteWatch {
         for page in &site.pages {
             let watch = self.pages.entry(page.path.clone()).or_insert_with(|| PageWatch::new(page, round));
             has_changed |= watch.update(page) || !page.is_served;
+            watch.fails_alone &= round > watch.first_round + MIXED_ROUNDS;
             watch.fails_alone |= watch.failure().is_some() && visitors.answered > 0 && visitors.lost() == 0;
         }
         // The lost requests may be those of an instance that is gone.

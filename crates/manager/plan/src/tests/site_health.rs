@@ -190,6 +190,17 @@ fn a_backend_that_has_never_spoken_plain_http_is_judged_by_its_visitors() {
 }
 
 #[test]
+fn visitors_of_the_previous_backend_do_not_hide_the_failure_of_a_new_one() {
+    let mut shop = Shop::new(1);
+    let spec = json!({"server": "s1", "image": {"name": "nginx"}, "sites": {"shop.example": {"backend": "job:web:81"}}});
+    put(&mut shop.world, "webserver", "ws", spec).unwrap();
+    // The web server logs the last visitors of port 80 after the first round has begun.
+    shop.rounds(2, SERVED, &|_| Answer::Unreachable);
+    shop.rounds(2, NOBODY, &|_| Answer::Unreachable);
+    assert_eq!(shop.fault(), Some((ProblemCode::PageFails, Extent::Down)));
+}
+
+#[test]
 fn one_of_several_instances_is_replaced_but_none_if_all_fail_alike() {
     let mut shop = Shop::new(3);
     assert_eq!(shop.rounds(10, WAITING, &|_| Answer::Silent), 0);
