@@ -64,9 +64,13 @@ fn read_runs<'a>(directory: &Path, log: &'a str) -> io::Result<Vec<Run<'a>>> {
         let line = line?;
         if let Some(number) = change_number(&line).filter(|number| *number > 0) {
             let before = change_number(&previous).filter(|number| *number > 0);
+            // A number that has continued a run is whole, so no other change starts inside it.
+            let is_whole =
+                runs.last().is_some_and(|run| before == Some(*run.changes.end()) && before > Some(*run.changes.start()));
+            let skipped = before.filter(|_| is_whole).map_or(0, |whole| whole.to_string().len());
             if let Some(run) = runs.last_mut().filter(|_| before == Some(number - 1)) {
                 run.changes = *run.changes.start()..=number;
-            } else if let Some(start) = find_change(&previous, number - 1) {
+            } else if let Some(start) = find_change(&previous, number - 1).filter(|start| *start >= skipped) {
                 // The previous line starts with an incomplete change.
                 if let Some((run, incomplete)) = runs.last_mut().zip(before) {
                     run.changes = *run.changes.start()..=incomplete - 1;
@@ -149,6 +153,14 @@ mod tests {
                 assert_eq!(Vec::from_iter(files(top.path(), "unused").into_values()), [followed, downloaded.clone()]);
             }
         }
+    }
+
+    #[test]
+    fn a_log_whose_numbers_go_back_loses_no_change() {
+        let all = Vec::from_iter(5..=17);
+        let top = directory(&[("changelog_ml.0.mfs", lines(&all) + &lines(&[8, 9]))]);
+        assert_eq!(close_gaps(top.path()).unwrap(), None);
+        assert_eq!(files(top.path(), "changelog"), [(JOINED.to_owned(), lines(&all))].into());
     }
 
     #[test]
