@@ -10,8 +10,10 @@ from xml.etree import ElementTree
 # A suite shows at most this many tests, and only those that took at least this many seconds.
 SLOWEST_TESTS = 3
 SLOW_SECONDS = 3.0
-# A failure shows this many lines from its panic onwards. CI systems often keep only the end of a log.
+# A failure shows this many lines from its panic onwards. CI systems often keep only the end of a log, so the first lines of all
+# failures are repeated there.
 FAILURE_LINES = 15
+SUMMARY_LINES = 2
 
 
 @dataclass
@@ -41,22 +43,23 @@ def print_times(suites: dict[str, list[Test]]) -> None:
                 print(f"{'':22}  {test.seconds:5.0f} s {test.name}")
 
 
-def print_failures(suites: dict[str, list[Test]]) -> None:
+def print_failures(suites: dict[str, list[Test]], length: int) -> None:
     for suite, tests in suites.items():
         for test in tests:
             if test.failure is None:
                 continue
             lines = test.failure.splitlines()
-            start = next((index for index, line in enumerate(lines) if " panicked at " in line), -FAILURE_LINES)
+            start = next((index for index, line in enumerate(lines) if " panicked at " in line), -length)
             print(f"\nFAILED after {test.seconds:.0f} s: {suite} {test.name}")
-            print("\n".join(f"    {line:.300}" for line in lines[start:][:FAILURE_LINES]))
+            print("\n".join(f"    {line:.300}" for line in lines[start:][:length]))
 
 
 def main() -> None:
     report = ElementTree.parse(sys.argv[1]).getroot()
     suites = {suite.get("name", ""): [read_test(case) for case in suite.iter("testcase")] for suite in report.iter("testsuite")}
     print_times(suites)
-    print_failures(suites)
+    print_failures(suites, FAILURE_LINES)
+    print_failures(suites, SUMMARY_LINES)
     count = sum(len(tests) for tests in suites.values())
     failed = sum(test.failure is not None for tests in suites.values() for test in tests)
     print(f"\n{count - failed} of {count} tests passed in {float(report.get('time', '0')):.0f} s")

@@ -5,7 +5,7 @@ use api::{cluster::access::Link, path, plan::RolloutState, report::Health, view:
 use lab::{Client, OUTSIDE, Output, RequestLoop, Requests, RootFs, command_line::words, eventually, eventually_some, is_long};
 use serde_json::Value;
 use std::{
-    fs, io,
+    fs,
     net::SocketAddr,
     ops::Range,
     sync::mpsc,
@@ -64,14 +64,15 @@ fn start_load_on(cluster: &Cluster, servers: &[&str], port: u16) -> RequestLoop 
 }
 
 /// The times at which the requests of a load were sent, and whether they succeeded.
-type Attempts = mpsc::Receiver<(Instant, io::Result<String>)>;
+type Attempts = mpsc::Receiver<(Instant, Result<String, String>)>;
 
 /// Sends requests to the site through `server`, and records every result.
 fn start_recorded_load(cluster: &Cluster, server: &str) -> (RequestLoop, Attempts) {
     let (target, (sender, attempts)) = ((cluster.lab.address(server), 8090).into(), mpsc::channel());
     let load = Requests::start_with(&cluster.lab.netns(OUTSIDE), move |_| {
         pause_between_requests();
-        sender.send((base::env::instant(), Client::get(target))).map(|()| None).map_err(|error| error.to_string())
+        let (sent, result) = (base::env::instant(), Client::get(target).map_err(|error| format!("{target}: {error}")));
+        sender.send((sent, result)).map(|()| None).map_err(|error| error.to_string())
     });
     (load, attempts)
 }
@@ -79,14 +80,14 @@ fn start_recorded_load(cluster: &Cluster, server: &str) -> (RequestLoop, Attempt
 /// Checks every request until `successes` have succeeded after the window. Within it, a request may reach an instance on the dead
 /// server. No other request may fail.
 fn check_attempts(attempts: &Attempts, window: &Range<Instant>, successes: u64) {
-    let (mut failures, mut successes_afterwards) = (Vec::new(), 0);
+    let (mut failures, mut successes_afterwards, length) = (Vec::new(), 0, window.end - window.start);
     while successes_afterwards < successes {
         let (sent, result) = attempts.recv_timeout(TIMEOUT).unwrap();
         let since_kill = sent.saturating_duration_since(window.start);
         match result {
             Ok(_) => successes_afterwards += u64::from(sent >= window.end),
             Err(error) => {
-                assert!(window.contains(&sent), "a request failed {since_kill:?} after the kill: {error}");
+                assert!(window.contains(&sent), "{error}: {since_kill:.1?} into a window of {length:.1?}, after {failures:.1?}");
                 failures.push(since_kill);
             }
         }
