@@ -138,11 +138,12 @@ fn add_pods(world: &mut World, server: &Server, instances: &[Value]) -> Vec<std:
 fn objects(lab: &Lab, instances: &[Value], jobs: &[Value]) -> Listed {
     let [volumes, databases, backups, stacks, apps] =
         ["volumes", "dbs", "backups", "stacks", "apps"].map(|plural| list(lab, &format!("/v1/{plural}")));
+    let subject = |own: &Value| format!("{}/{}", text(&own["kind"]), text(&own["name"]));
     let mut listed = Listed {
         instances: names(instances).into_iter().collect(),
         jobs: names(jobs),
         volumes: names(&volumes),
-        backups: backups.iter().map(|one| (text(&one["name"]), text(&one["spec"]["subject"]["name"]))).collect(),
+        backups: backups.iter().map(|one| (text(&one["name"]), subject(&one["spec"]["subject"]))).collect(),
         stacks: names(&stacks),
         changed_stacks: changed(&stacks),
         changed_jobs: changed(jobs),

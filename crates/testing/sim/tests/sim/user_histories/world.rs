@@ -87,7 +87,7 @@ pub struct Listed {
     pub volumes: Vec<String>,
     /// The server of each database's primary.
     pub databases: BTreeMap<String, String>,
-    /// The name of each backup's subject.
+    /// Each backup's subject, such as `db/main`.
     pub backups: BTreeMap<String, String>,
     pub stacks: Vec<String>,
     /// The stacks that have an earlier revision.

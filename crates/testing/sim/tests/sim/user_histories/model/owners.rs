@@ -77,8 +77,11 @@ impl Owners {
         let is_subject_left = |name: &str| match name.split('/').collect::<Vec<_>>()[..] {
             ["replica", database] => after.databases.contains_key(database),
             ["copy", volume, _] => after.volumes.iter().any(|name| name == volume),
-            ["backup", backup] => before.backups.get(backup).is_none_or(|subject| {
-                after.databases.contains_key(subject) || after.volumes.contains(subject) || after.jobs.contains(subject)
+            ["backup", backup] => before.backups.get(backup).is_none_or(|subject| match subject.split_once('/') {
+                Some(("db", database)) => after.databases.contains_key(database),
+                Some(("volume", volume)) => after.volumes.iter().any(|name| name == volume),
+                Some(("job", job)) => after.jobs.iter().any(|name| name == job),
+                _ => false,
             }),
             _ => true,
         };

@@ -163,3 +163,16 @@ fn a_restore_brings_back_data_that_workloads_must_find() {
     assert_eq!(broken(&mut model, &done(&in_place, &trashed, &live)), []);
     assert_eq!(broken(&mut model, &done(&[], &live, &running("new", "s2"))), [Rule::ReadsWhatItWrote]);
 }
+
+#[test]
+fn a_backup_may_go_with_its_subject_although_an_object_of_another_kind_has_that_name() {
+    let mut after = World::default();
+    after.listed.jobs.push("shop".to_owned());
+    for (subject, is_broken) in [("job/shop", true), ("db/shop", false), ("container/shop", false)] {
+        let mut before = after.clone();
+        before.listed.backups.insert("shop".to_owned(), subject.to_owned());
+        before.listed.protection.insert("backup/shop".to_owned(), "/backups".to_owned());
+        let expected = Vec::from_iter(is_broken.then_some(Rule::ProtectionStays));
+        assert_eq!(broken(&mut Model::default(), &done(&[], &before, &after)), expected, "{subject}");
+    }
+}
