@@ -87,7 +87,7 @@ pub struct Listed {
     pub volumes: Vec<String>,
     /// The server of each database's primary.
     pub databases: BTreeMap<String, String>,
-    /// Each backup's subject, such as `db/main`.
+    /// The kind and name of the object that each backup saves, such as `db/main`. The key is the name of the backup.
     pub backups: BTreeMap<String, String>,
     pub stacks: Vec<String>,
     /// The stacks that have an earlier revision.
