@@ -5,15 +5,18 @@ A suite is one test program. Its time is the sum over its tests, several of whic
 
 import sys
 from dataclasses import dataclass
+from itertools import takewhile
 from xml.etree import ElementTree
 
 # A suite shows at most this many tests, and only those that took at least this many seconds.
 SLOWEST_TESTS = 3
 SLOW_SECONDS = 3.0
 # A failure shows this many lines from its panic onwards. CI systems often keep only the end of a log, so the first lines of all
-# failures are repeated there.
+# failures are repeated there, each with the first error of the command that it reports.
 FAILURE_LINES = 15
 SUMMARY_LINES = 2
+# In the report of a failed command, its standard error follows this line.
+STDERR_HEADING = "--- stderr"
 
 
 @dataclass
@@ -51,7 +54,11 @@ def print_failures(suites: dict[str, list[Test]], length: int) -> None:
             lines = test.failure.splitlines()
             start = next((index for index, line in enumerate(lines) if " panicked at " in line), -length)
             print(f"\nFAILED after {test.seconds:.0f} s: {suite} {test.name}")
-            print("\n".join(f"    {line:.300}" for line in lines[start:][:length]))
+            shown, rest = lines[start:][:length], lines[start:][length:]
+            if STDERR_HEADING in rest:
+                errors = takewhile(bool, rest[rest.index(STDERR_HEADING) + 1 :])
+                shown += [line for line in errors if "error" in line.lower() or "fatal" in line.lower()][:1]
+            print("\n".join(f"    {line:.300}" for line in shown))
 
 
 def main() -> None:
