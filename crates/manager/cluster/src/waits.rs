@@ -56,13 +56,11 @@ impl Cluster {
         let _ = timeout(PLANNER_TIMEOUT, self.subscribe().wait_for(known)).await;
     }
 
-    /// Waits until the planner has taken back a container's address in a network that the container has left.
-    pub async fn wait_until_released(&self, name: &Name, network: &Name) {
-        let released = |cached: &CachedState| {
-            let placement = cached.state.container_plans.get(name).and_then(|plan| plan.placement.as_ref());
-            placement.is_none_or(|placement| placement.leases.iter().all(|lease| lease.network != *network))
-        };
-        let _ = timeout(PLANNER_TIMEOUT, self.subscribe().wait_for(released)).await;
+    /// Waits until the planner has processed every change that was committed before the call. The addresses and placements that
+    /// follow from a change exist only then.
+    pub async fn wait_for_planner(&self) {
+        let (revision, mut planned) = (self.cached().state.revision, self.cache().planned.subscribe());
+        let _ = timeout(PLANNER_TIMEOUT, planned.wait_for(|planned| planned.is_none_or(|planned| planned >= revision))).await;
     }
 
     /// Waits briefly for a name to become free if its container is being removed, either on request or because its program has

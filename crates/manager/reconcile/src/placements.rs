@@ -31,6 +31,7 @@ pub fn start(scope: &Scope, cluster: &Cluster, meters: &Arc<Meters>) {
         partial_passes: AtomicU64::new(0),
         idle_since: Mutex::new(timer()),
     };
+    cluster.cache().set_planned(0);
     scope.component("planner", async move { base::reconcile::run(planner.cluster.changed(), PERIOD, || planner.pass()).await });
 }
 
@@ -60,6 +61,7 @@ impl Planner {
         let cached = self.cluster.cached();
         let sequence = cached.sequence - cached.manifest_changes;
         if self.planned_sequence.load(Ordering::Relaxed) == sequence {
+            self.cluster.cache().set_planned(cached.state.revision);
             return Outcome::Done;
         }
         let outcome = self.replan(&cached, paused).await;
@@ -82,6 +84,9 @@ impl Planner {
             }
         };
         drop(paused);
+        if !committed.is_partial {
+            self.cluster.cache().set_planned(cached.state.revision);
+        }
         let partial_passes = if committed.is_partial { self.partial_passes.load(Ordering::Relaxed) + 1 } else { 0 };
         self.partial_passes.store(partial_passes, Ordering::Relaxed);
         for note in proposal.notes.into_iter().filter(|note| committed.written.contains(&note.name)) {

@@ -56,12 +56,14 @@ pub struct StateCache {
     acknowledged: Signal,
     /// Fires when a report has been cached whose announcement is left to [`Self::announce_reports`].
     unannounced: Signal,
+    /// The store revision up to which the planner has committed its plans, or `None` while no planner runs.
+    pub(crate) planned: watch::Sender<Option<u64>>,
 }
 
 impl Default for StateCache {
     fn default() -> Self {
-        let current = watch::Sender::new(CachedState::default());
-        Self { current, changed: Signal::new(), acknowledged: Signal::new(), unannounced: Signal::new() }
+        let (current, planned) = (watch::Sender::new(CachedState::default()), watch::Sender::new(None));
+        Self { current, changed: Signal::new(), acknowledged: Signal::new(), unannounced: Signal::new(), planned }
     }
 }
 
@@ -108,6 +110,11 @@ impl StateCache {
             std::mem::swap(&mut cached.state.baseline, &mut other);
             false
         });
+    }
+
+    /// Records that the cached plans take the store's changes up to `revision` into account.
+    pub fn set_planned(&self, revision: u64) {
+        self.planned.send_if_modified(|planned| planned.replace(revision) != Some(revision));
     }
 
     /// Caches a server's report. Returns `None`, and wakes no subscriber, if only resource usage and generations have changed.

@@ -5,6 +5,7 @@
 
 mod gradual_agents;
 mod manager;
+mod propagation;
 mod whole_job;
 
 use admit::Actor;

@@ -1,5 +1,5 @@
 //! Waits for a change to propagate: every live server must have applied DNS names and routes computed from a cluster state that
-//! includes the change.
+//! includes the change and the plans that follow from it.
 
 use super::Agents;
 use api::{ClusterState, Name, cluster::server::Liveness, collections::CollectMap as _};
@@ -62,7 +62,7 @@ impl Agents {
     /// Waits until every live server has applied an assignment that reflects the current state. Returns the servers that did not
     /// within [`PROPAGATION_TIMEOUT`].
     pub async fn wait_until_applied(&self) -> Vec<Name> {
-        let mut waiting = PendingServers::new(&self.cluster.cached());
+        let mut waiting = PendingServers::new(&self.planned_state().await);
         let _ = tokio::time::timeout(PROPAGATION_TIMEOUT, self.wait_for_servers(&mut waiting)).await;
         let behind: Vec<Name> = waiting.servers.into_keys().collect();
         if !behind.is_empty() {
@@ -74,7 +74,7 @@ impl Agents {
     /// Waits until a server has applied an assignment that reflects the current state, or is not alive. Returns the state in which
     /// that was seen. This wait has no limit of its own.
     pub async fn wait_for_server(&self, server: &Name) -> ClusterState {
-        let since = self.cluster.cached().sequence;
+        let since = self.planned_state().await.sequence;
         self.wait_for_servers(&mut PendingServers { since, servers: BTreeMap::from([(server.clone(), None)]) }).await
     }
 
@@ -83,12 +83,19 @@ impl Agents {
     pub async fn wait_for_proxies(&self, records: &[std::sync::Arc<api::resource::Record>]) -> api::Result<()> {
         const RELOAD_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(60);
         let servers = records.iter().flat_map(|record| record.spec.instance_servers()).map(|server| (server.clone(), None));
-        let mut waiting = PendingServers { since: self.cluster.cached().sequence, servers: servers.collect() };
+        let mut waiting = PendingServers { since: self.planned_state().await.sequence, servers: servers.collect() };
         let _ = tokio::time::timeout(RELOAD_TIMEOUT, self.wait_for_servers(&mut waiting)).await;
         waiting.servers.keys().next().map_or(Ok(()), |server| {
             Err(api::Error::not_placed(format!("the web server on {server} has not loaded the change yet"))
                 .hint("see: roost webserver list"))
         })
+    }
+
+    /// Returns the cached state once it has the plans for all earlier changes. Before that, a server could count as up to date with
+    /// an assignment that a change has not reached yet.
+    async fn planned_state(&self) -> CachedState {
+        self.cluster.wait_for_planner().await;
+        self.cluster.cached()
     }
 
     async fn wait_for_servers(&self, waiting: &mut PendingServers) -> ClusterState {

@@ -82,9 +82,8 @@ impl Containers {
             Ok(())
         });
         let summary = changed.await?;
-        if request.leave && !dry_run {
-            self.cluster.wait_until_released(&target.name, &request.attachment.network).await;
-        }
+        // The next request may inspect the container's addresses.
+        self.cluster.wait_for_planner().await;
         Ok(summary)
     }
 
