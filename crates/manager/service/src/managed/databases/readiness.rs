@@ -8,9 +8,8 @@ use crate::state::{records, view};
 use api::{
     ClusterState, Error, Name, Result, Timestamp,
     readiness::{self, BLOCKED_GRACE, DbContainer, Goal, Needed, Verdict},
-    report::{Crash, InstanceReport, describe_exit_code},
+    report::InstanceReport,
     resource::{Db, Kind, Record, ResourceContainer},
-    view::InstanceState,
 };
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -46,19 +45,6 @@ fn report_of<'a>(state: &'a ClusterState, container: &Name) -> Option<&'a Instan
     state.report_of(state.container_plans.get(container)?.placement.as_ref()?)
 }
 
-/// Gives a back-off without a message the last crash as its cause. Without a crash, the agent has stopped the container itself, for
-/// example because its lease had expired, and the container is only starting again.
-fn with_cause(summary: ResourceContainer, crash: Option<&Crash>) -> ResourceContainer {
-    match crash {
-        _ if summary.state != InstanceState::BackOff || summary.message.is_some() => summary,
-        Some(crash) => {
-            let ended = || format!("its program ended with {}", describe_exit_code(crash.exit_code));
-            ResourceContainer { message: Some(crash.message.clone().unwrap_or_else(ended)), ..summary }
-        }
-        None => ResourceContainer { state: InstanceState::Pending, ..summary },
-    }
-}
-
 /// Adds the last output of the first container that does not serve and has any. A stack's rollback removes it with its log.
 fn with_last_lines(state: &ClusterState, containers: &[DbContainer], mut error: Error) -> Error {
     let down = containers.iter().map(|one| &one.summary).filter(|one| !one.serves);
@@ -75,8 +61,7 @@ fn judge(state: &ClusterState, record: &Record, needed: Needed) -> Verdict {
     let observe = |summary: ResourceContainer| {
         let liveness = summary.server.as_ref().map(|server| state.liveness(server));
         let has_undelivered_files = view::undelivered(state, &summary.name).next().is_some();
-        let crash = report_of(state, &summary.name).and_then(|report| report.last_crash.as_ref());
-        DbContainer { summary: with_cause(summary, crash), liveness, has_undelivered_files }
+        DbContainer { summary, liveness, has_undelivered_files }
     };
     let containers: Vec<DbContainer> = view::record_containers(state, record).into_iter().map(observe).collect();
     match readiness::verdict(Goal::Database { primary: &record.name, containers: &containers, needed }) {
@@ -121,21 +106,5 @@ impl Databases {
         }
         let state = self.agents.wait_for_server(&db.server).await;
         Ok(judge(&state, &*records::find(&state, Kind::Db, &instance.name)?, needed))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_back_off_has_a_cause_or_is_no_failure() {
-        let (name, state) = ("db".parse().unwrap(), InstanceState::BackOff);
-        let silent =
-            ResourceContainer { name, server: None, address: None, state, diagnosis: None, serves: false, message: None };
-        assert_eq!(with_cause(silent.clone(), None).state, InstanceState::Pending);
-        let crashed = with_cause(silent.clone(), Some(&Crash { at: Timestamp::default(), exit_code: 3, message: None }));
-        assert_eq!((crashed.state, crashed.message.as_deref()), (state, Some("its program ended with exit code 3")));
-        assert_eq!(with_cause(ResourceContainer { message: Some("no room".to_owned()), ..silent }, None).state, state);
     }
 }

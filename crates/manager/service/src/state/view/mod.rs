@@ -10,7 +10,7 @@ use api::{
     object::{ObjectKind, ObjectRef},
     plan::{Owner, Placement},
     primitives::quantity::Bytes,
-    report::{Health, Phase},
+    report::{Crash, Health, Phase, describe_exit_code},
     resource::{Record, ResourceContainer},
     spec::{ContainerSpec, JobSpec, NetworkMode, PodTemplate, Power},
     view::{ContainerDetail, ContainerView, InstanceDiagnosis, InstanceState, JobState, JobView, ServerView},
@@ -98,7 +98,8 @@ pub fn record_containers(state: &ClusterState, record: &Record) -> Vec<ResourceC
             && record.spec.floating_ip().is_some()
             && state.containers.get(name).is_some_and(|spec| spec.template.network == NetworkMode::Host);
         let exit_code = seen.exit_code.filter(|_| seen.state == InstanceState::BackOff);
-        Some(ResourceContainer {
+        let report = seen.server.as_ref().zip(seen.id).and_then(|(server, id)| state.reports.get(server)?.instances.get(&id));
+        let summary = ResourceContainer {
             name: name.clone(),
             serves: serves(&seen) || stands_by,
             server: seen.server,
@@ -106,9 +107,23 @@ pub fn record_containers(state: &ClusterState, record: &Record) -> Vec<ResourceC
             state: seen.state,
             diagnosis: seen.diagnosis,
             message: seen.message.or_else(|| exit_code.map(|code| format!("it has exited with code {code}"))),
-        })
+        };
+        Some(with_cause(summary, report.and_then(|report| report.last_crash.as_ref())))
     };
     own.filter_map(|(name, _)| one(name)).collect()
+}
+
+/// Gives a back-off without a message the last crash as its cause. Without a crash, the agent has stopped the container itself, for
+/// example because its lease had expired, and the container is only starting again.
+fn with_cause(summary: ResourceContainer, crash: Option<&Crash>) -> ResourceContainer {
+    match crash {
+        _ if summary.state != InstanceState::BackOff || summary.message.is_some() => summary,
+        Some(crash) => {
+            let ended = || format!("its program ended with {}", describe_exit_code(crash.exit_code));
+            ResourceContainer { message: Some(crash.message.clone().unwrap_or_else(ended)), ..summary }
+        }
+        None => ResourceContainer { state: InstanceState::Pending, ..summary },
+    }
 }
 
 /// Returns the instances of a container or job whose updated config or secret files have not been delivered, each with the
@@ -335,8 +350,8 @@ pub fn template<'a>(state: &'a ClusterState, owner: Owner<'_>, placement: &Place
 
 #[cfg(test)]
 mod tests {
-    use crate::state::view::{self, Listed};
-    use api::{InstanceId, Timestamp, report::Crash};
+    use crate::state::view::{self, Listed, with_cause};
+    use api::{InstanceId, Timestamp, report::Crash, resource::ResourceContainer, view::InstanceState};
     use std::sync::Arc;
 
     #[tokio::test]
@@ -357,5 +372,16 @@ mod tests {
             assert_eq!((in_list.running, in_list.recovering), (1, expected));
             assert_eq!(in_list.diagnosed().healthy, u32::from(!expected));
         }
+    }
+
+    #[test]
+    fn a_back_off_has_a_cause_or_is_no_failure() {
+        let (name, state) = ("db".parse().unwrap(), InstanceState::BackOff);
+        let silent =
+            ResourceContainer { name, server: None, address: None, state, diagnosis: None, serves: false, message: None };
+        assert_eq!(with_cause(silent.clone(), None).state, InstanceState::Pending);
+        let crashed = with_cause(silent.clone(), Some(&Crash { at: Timestamp::default(), exit_code: 3, message: None }));
+        assert_eq!((crashed.state, crashed.message.as_deref()), (state, Some("its program ended with exit code 3")));
+        assert_eq!(with_cause(ResourceContainer { message: Some("no room".to_owned()), ..silent }, None).state, state);
     }
 }
