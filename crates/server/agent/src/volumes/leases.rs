@@ -9,7 +9,7 @@ use crate::{
     volumes::gate,
 };
 use base::supervise::Scope;
-use futures_util::future::join_all;
+use futures_util::{StreamExt as _, future::join_all, stream::FuturesUnordered};
 use http::Method;
 use model::{
     Name, Span,
@@ -23,11 +23,15 @@ use std::{
     fs, io,
     net::SocketAddr,
     path::PathBuf,
+    pin::pin,
     sync::Arc,
     time::Duration,
 };
 use tokio::time::{Instant, timeout, timeout_at};
 use wire::{client::Client, identity::LiveIdentity};
+
+/// The volumes whose leases this server holds, by name.
+type LeasedVolumes = BTreeMap<String, AssignedVolume>;
 
 /// Returns the directory of the lease files. It is in the run directory, because the deadlines use the boot clock and a reboot
 /// resets both.
@@ -44,50 +48,74 @@ pub struct LeaseClient {
 }
 
 impl LeaseClient {
-    /// Renews this server's leases until shutdown. It is idle while there are none.
+    /// Renews this server's leases until shutdown. It is idle while there are none. A renewal starts in each period, even if
+    /// earlier ones are still waiting for their answers.
     pub async fn run(self, ctx: Arc<AgentContext>) -> Result<(), String> {
-        let mut wakes = ctx.storage.listen();
+        let (mut wakes, mut renewals) = (ctx.storage.listen(), FuturesUnordered::new());
         loop {
             start_promise_timers(&mut ctx.lock());
             let (held, began) = (leased_volumes(&ctx.lock()), base::env::timer());
             let Some(period) = held.values().filter_map(|volume| volume.lease).min().map(lease::renewal_interval) else {
+                renewals.clear();
                 wakes.changed().await.map_err(|error| error.to_string())?;
                 continue;
             };
+            let (held, replaced) = (renewable(&ctx, held).await, self.manager.link().replaced);
+            renewals.push(self.renew(&ctx, held, period.duration()));
+            let next = async {
+                while let Some(renewed) = renewals.next().await {
+                    ctx.set_failure("leases", ProblemCode::LeaseNotWritten, renewed.err().map(|error| error.to_string()));
+                }
+                wakes.changed().await
+            };
             // A new leader is asked at once. If the former one's server has a copy, nothing else can renew the lease.
-            let replaced = self.manager.link().replaced;
-            // Wait up to one and a half renewal periods for a busy manager, which still leaves time to ask the servers that have
-            // copies of the volume.
-            let renewal = self.renew(&ctx, held, period.duration() * 3 / 2);
-            let Some(renewed) = replaced.run_until_cancelled(renewal).await else { continue };
-            ctx.set_failure("leases", ProblemCode::LeaseNotWritten, renewed.err().map(|error| error.to_string()));
-            let _ = timeout_at(began + period.duration(), replaced.run_until_cancelled(wakes.changed())).await;
+            let _ = timeout_at(began + period.duration(), replaced.run_until_cancelled(next)).await;
+            if replaced.is_cancelled() {
+                renewals.clear();
+            }
         }
     }
 
-    async fn renew(
+    /// Asks the manager for a renewal. After one and a half periods, the servers with copies are asked too. The manager's answer
+    /// counts for three periods, so a slow manager has at most three open requests from a server.
+    async fn renew(&self, ctx: &Arc<AgentContext>, held: LeasedVolumes, period: Duration) -> io::Result<()> {
+        let patience = period * 3 / 2;
+        let mut by_manager = pin!(self.renew_with_manager(ctx, held.clone(), period * 3));
+        match timeout(patience, &mut by_manager).await {
+            Ok(Some(renewed)) => renewed,
+            Ok(None) => self.renew_with_promises(ctx, held, patience).await,
+            Err(_) => {
+                let (late, promised) = tokio::join!(by_manager, self.renew_with_promises(ctx, held, patience));
+                late.unwrap_or(Ok(())).and(promised)
+            }
+        }
+    }
+
+    /// Returns `None` if the manager has not answered.
+    async fn renew_with_manager(
         &self,
         ctx: &Arc<AgentContext>,
-        mut held: BTreeMap<String, AssignedVolume>,
+        mut held: LeasedVolumes,
+        time_limit: Duration,
+    ) -> Option<io::Result<()>> {
+        let sent = SentAt::now();
+        let granted = request_renewal(&self.manager.link().client, path::AGENT_LEASES, &epochs_of(&held), time_limit).await?;
+        held.retain(|name, _| granted.contains_key(name));
+        Some(extend_leases(ctx, &held, &sent))
+    }
+
+    async fn renew_with_promises(
+        &self,
+        ctx: &Arc<AgentContext>,
+        mut held: LeasedVolumes,
         time_limit: Duration,
     ) -> io::Result<()> {
-        // If this server has lost a volume's data, let the lease expire, so that a server with a copy takes over.
-        held.retain(|name, _| ctx.lock().gate.volume_mut(name).failure.is_none());
-        // A clone must not keep the original's lease alive.
-        held.retain(|_, _| ctx.lock().gate.refusal.is_none());
-        drop_unflushed(ctx, &mut held).await;
-        let epochs: Epochs = held.iter().map(|(name, volume)| (name.clone(), volume.epoch)).collect_map();
-        let sent = SentAt::now();
-        if let Some(granted) = request_renewal(&self.manager.link().client, path::AGENT_LEASES, &epochs, time_limit).await {
-            held.retain(|name, _| granted.contains_key(name));
-            return extend_leases(ctx, &held, &sent);
-        }
         if self.manager.has_several() {
             // A server that has found a new leader promises nothing, so this one must not take longer to find it.
             self.manager.search_now();
         }
         let servers: BTreeSet<Name> = held.values().flat_map(|volume| volume.copies.clone()).collect();
-        let (sent, mut asked) = (SentAt::now(), Vec::new());
+        let (sent, epochs, mut asked) = (SentAt::now(), epochs_of(&held), Vec::new());
         for server in &servers {
             asked.push(self.ask_peer(ctx, server, &epochs, time_limit));
         }
@@ -141,9 +169,23 @@ fn start_promise_timers(state: &mut State) {
     }
 }
 
+/// Leaves out the volumes whose leases must expire, or must not begin yet.
+async fn renewable(ctx: &Arc<AgentContext>, mut held: LeasedVolumes) -> LeasedVolumes {
+    // If this server has lost a volume's data, let the lease expire, so that a server with a copy takes over.
+    held.retain(|name, _| ctx.lock().gate.volume_mut(name).failure.is_none());
+    // A clone must not keep the original's lease alive.
+    held.retain(|_, _| ctx.lock().gate.refusal.is_none());
+    drop_unflushed(ctx, &mut held).await;
+    held
+}
+
+fn epochs_of(held: &LeasedVolumes) -> Epochs {
+    held.iter().map(|(name, volume)| (name.clone(), volume.epoch)).collect_map()
+}
+
 /// Flushes the assignment before a database's first lease, and leaves those leases out if that fails. After a power cut, an older
 /// assignment would start a promoted primary as the replica.
-async fn drop_unflushed(ctx: &Arc<AgentContext>, held: &mut BTreeMap<String, AssignedVolume>) {
+async fn drop_unflushed(ctx: &Arc<AgentContext>, held: &mut LeasedVolumes) {
     let Some(assignment) = ctx.lock().assignment.clone() else { return };
     let is_first = |name: &str| gate::primary_lease(&assignment, name).is_some_and(|lease| !directory(ctx).join(lease).exists());
     let own = Arc::clone(ctx);
@@ -157,7 +199,7 @@ async fn request_renewal(client: &Client, path: &str, epochs: &Epochs, time_limi
     timeout(time_limit, client.send(Method::POST, path, epochs)).await.ok()?.ok()
 }
 
-fn leased_volumes(state: &State) -> BTreeMap<String, AssignedVolume> {
+fn leased_volumes(state: &State) -> LeasedVolumes {
     let all = state.assignment.iter().flat_map(|assignment| assignment.volumes.clone());
     let names = state.assignment.iter().flat_map(|assignment| assignment.database_volumes());
     let all = all.chain(names.filter_map(|name| Some((name.clone(), state.leased_volume(name)?))));
@@ -176,7 +218,7 @@ impl SentAt {
     }
 }
 
-fn extend_leases(ctx: &Arc<AgentContext>, volumes: &BTreeMap<String, AssignedVolume>, sent: &SentAt) -> io::Result<()> {
+fn extend_leases(ctx: &Arc<AgentContext>, volumes: &LeasedVolumes, sent: &SentAt) -> io::Result<()> {
     let directory = directory(ctx);
     fs::create_dir_all(&directory)?;
     for (name, volume) in volumes {
@@ -186,6 +228,10 @@ fn extend_leases(ctx: &Arc<AgentContext>, volumes: &BTreeMap<String, AssignedVol
             ctx.lock().leased_volume(name).is_some_and(|told| (&told.copies, told.lease) == (&volume.copies, volume.lease));
         let Some((key, lease)) = gate::lease_name(name, volume).zip(volume.lease).filter(|_| is_same) else { continue };
         let mut tenure = ctx.lock().gate.tenures.get(&key).map(|(tenure, _)| *tenure).unwrap_or_default();
+        // A later renewal may have been answered first.
+        if tenure.deadline > sent.boot + lease.0 {
+            continue;
+        }
         tenure.renew(sent.boot, lease);
         fs::write(directory.join(".new"), tenure.deadline.to_string())?;
         fs::rename(directory.join(".new"), directory.join(&key))?;

@@ -23,7 +23,7 @@ pub fn with_margin(lease: Span) -> Span {
     Span(lease.0 + MARGIN_MIN.0.max(lease.0 / 8))
 }
 
-/// Returns the time between two renewals, which is also the timeout for a response.
+/// Returns the time between two renewals.
 pub const fn renewal_interval(lease: Span) -> Span {
     Span(lease.0 / 5)
 }

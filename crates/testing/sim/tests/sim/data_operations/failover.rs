@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use sim::{
     Cluster, os,
     scenario::database_failover::{Clients, DB, add_database, is_synchronous, run, stored, wait_for},
-    stand_ins::database::Engine,
+    stand_ins::database::{Engine, Instance},
 };
 use std::{ops::Range, time::Duration};
 
@@ -95,6 +95,20 @@ fn the_database_works_without_a_manager() {
         for _ in 0..LONG.as_secs() {
             cluster.advance(Duration::from_secs(1)).await;
             assert!(clients.write(cluster));
+        }
+    });
+}
+
+#[test]
+fn late_renewals_keep_a_primary_running_that_cannot_ask_its_replica() {
+    sim::test_with_managers(3, 3, async |cluster| {
+        add_database(cluster, "strict").await.unwrap();
+        cluster.set_cut(2, 3, true);
+        // A renewal then takes two to three seconds, because it waits for the leader's heartbeat and for its own commit.
+        cluster.servers.iter().for_each(|server| server.machine.set_flush_time(Duration::from_millis(450)));
+        for _ in 0..LONG.as_millis() / 100 {
+            cluster.advance(Duration::from_millis(100)).await;
+            assert!(Instance::in_runtime(&cluster.server(2).fakes.runtime).is_some(), "the primary has stopped");
         }
     });
 }
