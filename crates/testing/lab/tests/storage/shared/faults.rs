@@ -56,9 +56,10 @@ pub fn wait_for_writes(lab: &Lab, source: &str) {
 #[track_caller]
 pub fn assert_nothing_lost(lab: &Lab, source: &str, server: &str) {
     let all = acknowledged(lab, source);
-    let mut read = vec!["cat".to_owned()];
-    read.extend(all.iter().map(|id| format!("/run/roost/mounts/{source}/.volumes/{source}-log/{id}")));
-    assert!(lab.exec_on(server, &read).timeout(TIMEOUT).run().assert_code(0).stdout.lines().eq(&all));
+    let paths: String = all.iter().map(|id| format!("/run/roost/mounts/{source}/.volumes/{source}-log/{id}\n")).collect();
+    // Each file costs several round trips, which are slow on a loaded machine, so sixteen readers share the files.
+    let read = lab.exec_on(server, &words("xargs -P 16 -n 4 cat")).stdin(paths).timeout(TIMEOUT).run().assert_code(0);
+    assert_eq!(BTreeSet::from_iter(read.stdout.lines().map(str::to_owned)), all);
     eprintln!("{source}: {} acknowledged writes are there", all.len());
 }
 
