@@ -84,6 +84,8 @@ pub enum Operation {
         root: PathBuf,
         client: String,
         has_trash: bool,
+        /// Whether this client creates the directory for the tests, if it is missing.
+        creates_directory: bool,
     },
     SetAttribute {
         path: PathBuf,
@@ -153,7 +155,9 @@ fn execute(operation: Operation) -> io::Result<Value> {
         Operation::Probe(path) => return Ok(to_value(probe(&path)?)?),
         Operation::TestDisk { directory, driver } => return Ok(to_value(test_disk(&directory, driver))?),
         Operation::FindOutdated { directory, names } => return Ok(to_value(heal_index::outdated(&directory, &names)?)?),
-        Operation::TestPool { root, client, has_trash } => return Ok(to_value(test_pool(&root, &client, has_trash)?)?),
+        Operation::TestPool { root, client, has_trash, creates_directory } => {
+            return Ok(to_value(test_pool(&root, &client, has_trash, creates_directory)?)?);
+        }
         Operation::Rename { root, from, to } => return Ok(rename(&root, &from, &to)?.into()),
         Operation::Mount { from, options, at } => {
             let flags = if options.is_some() { MsFlags::MS_NOSUID | MsFlags::MS_NODEV } else { MsFlags::MS_BIND };
@@ -213,10 +217,13 @@ fn test_disk(directory: &Path, driver: Driver) -> Option<WriteFault> {
     })
 }
 
-fn test_pool(root: &Path, client: &str, has_trash: bool) -> io::Result<Option<WriteFault>> {
+fn test_pool(root: &Path, client: &str, has_trash: bool, creates_directory: bool) -> io::Result<Option<WriteFault>> {
     enter_source(root)?;
-    // If the directory cannot be created, a test in the pool's root finds the reason.
-    if create_private_dir(Path::new(WRITE_TEST)).and_then(|()| enter(WRITE_TEST)).is_ok() && has_trash {
+    if creates_directory {
+        let _ = create_private_dir(Path::new(WRITE_TEST));
+    }
+    // Without the directory, the test runs in the pool's root, and finds the reason if the pool refuses writes.
+    if enter(WRITE_TEST).is_ok() && has_trash {
         // MooseFS would keep each deleted file for a day. A pool that refuses this fails the test too.
         let _ = subprocess::run(Command::new("mfssettrashtime").args(["0", "."]));
     }

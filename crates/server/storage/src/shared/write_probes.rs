@@ -9,9 +9,9 @@ use super::{
 };
 use base::disk::HANGS;
 use model::{
-    Timestamp,
+    Name, Timestamp,
     problem::{Problem, ProblemCode},
-    resource::pool::{PoolType, REPLICA_SET_SIZE},
+    resource::pool::{Pool, PoolType, REPLICA_SET_SIZE},
     volume::shared_storage::{MountState, Source, SourceReport},
 };
 use std::{
@@ -96,7 +96,8 @@ impl WriteProbes {
         let since = self.unchanged_since(report) + if has_several_sets { CONNECT_TIME } else { Duration::ZERO };
         if self.mount.is_due(PERIOD) || self.mount.began < Some(since) {
             let (root, client) = (here.layout.mount_point(here.name), here.server.to_string());
-            self.mount.start(Operation::TestPool { root, client, has_trash: pool.kind != PoolType::Gluster });
+            let (has_trash, creates_directory) = (pool.kind != PoolType::Gluster, creates_test_directory(pool, here.server));
+            self.mount.start(Operation::TestPool { root, client, has_trash, creates_directory });
         }
         report.unconfirmed |= !self.mount.is_conclusive(since);
         report.problems.extend(self.mount.problem(here, "the mount"));
@@ -109,6 +110,12 @@ impl WriteProbes {
         self.conditions.take_if(|(known, _)| *known != now);
         self.conditions.get_or_insert_with(|| (now, base::env::instant())).1
     }
+}
+
+/// Whether a server creates the pool's directory for tests. In GlusterFS only one does. The clients of a new pool connect to its
+/// bricks one by one, so two that create the same directory can give it different ids, and that split brain never heals.
+fn creates_test_directory(pool: &Pool, server: &Name) -> bool {
+    pool.kind != PoolType::Gluster || pool.parts.first().is_some_and(|part| part.server == *server)
 }
 
 fn own_paths(here: Context<'_>) -> Vec<&str> {
@@ -166,6 +173,16 @@ impl WriteProbe {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_one_server_creates_the_test_directory_of_a_gluster_pool() {
+        let creators = |kind: &str| {
+            let parts = ["s2", "s3", "s4"].map(|server| serde_json::json!({"server": server, "path": "/data"}));
+            let pool: Pool = model::json::from_value(serde_json::json!({"type": kind, "replicas": 3, "parts": parts})).unwrap();
+            ["s1", "s2", "s3", "s4"].into_iter().filter(|server| creates_test_directory(&pool, &server.parse().unwrap())).count()
+        };
+        assert_eq!((creators("gluster"), creators("moosefs")), (1, 4));
+    }
 
     #[test]
     fn a_test_write_is_void_after_a_change_of_the_pool_or_of_the_reachable_parts() {
