@@ -48,8 +48,8 @@ pub struct LeaseClient {
 }
 
 impl LeaseClient {
-    /// Renews this server's leases until shutdown. It is idle while there are none. A renewal starts in each period, even if
-    /// earlier ones are still waiting for their answers.
+    /// Renews this server's leases until shutdown. It is idle while there are none. A renewal starts in each period, which is a
+    /// fifth of the shortest lease, even if earlier ones are still waiting for their answers.
     pub async fn run(self, ctx: Arc<AgentContext>) -> Result<(), String> {
         let (mut wakes, mut renewals) = (ctx.storage.listen(), FuturesUnordered::new());
         loop {
@@ -91,7 +91,7 @@ impl LeaseClient {
         }
     }
 
-    /// Returns `None` if the manager has not answered.
+    /// Extends the leases that the manager grants. Returns `None` if the request has failed or has exceeded `time_limit`.
     async fn renew_with_manager(
         &self,
         ctx: &Arc<AgentContext>,
@@ -104,6 +104,7 @@ impl LeaseClient {
         Some(extend_leases(ctx, &held, &sent))
     }
 
+    /// Extends the lease of each volume for which all servers with a copy promise not to take over.
     async fn renew_with_promises(
         &self,
         ctx: &Arc<AgentContext>,
@@ -169,7 +170,7 @@ fn start_promise_timers(state: &mut State) {
     }
 }
 
-/// Leaves out the volumes whose leases must expire, or must not begin yet.
+/// Returns the volumes in `held` whose leases this server may ask to renew now.
 async fn renewable(ctx: &Arc<AgentContext>, mut held: LeasedVolumes) -> LeasedVolumes {
     // If this server has lost a volume's data, let the lease expire, so that a server with a copy takes over.
     held.retain(|name, _| ctx.lock().gate.volume_mut(name).failure.is_none());

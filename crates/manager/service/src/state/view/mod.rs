@@ -113,8 +113,8 @@ pub fn record_containers(state: &ClusterState, record: &Record) -> Vec<ResourceC
     own.filter_map(|(name, _)| one(name)).collect()
 }
 
-/// Gives a back-off without a message the last crash as its cause. Without a crash, the agent has stopped the container itself, for
-/// example because its lease had expired, and the container is only starting again.
+/// Explains why a container waits for a restart, if its summary has no message. After a crash, the message describes that crash.
+/// Otherwise the container counts as pending, because the agent has stopped it, for example when its lease expired.
 fn with_cause(summary: ResourceContainer, crash: Option<&Crash>) -> ResourceContainer {
     match crash {
         _ if summary.state != InstanceState::BackOff || summary.message.is_some() => summary,
