@@ -5,7 +5,7 @@
 //! library's. They pass each call on, unless the calling thread runs a simulation.
 
 use super::{ENTROPY, current, elapsed};
-use libc::{c_char, c_int, c_long, c_uint, c_void};
+use libc::{c_char, c_int, c_long, c_uint, c_ulong, c_void};
 use std::{
     cell::Cell,
     ffi::{CStr, OsStr},
@@ -203,6 +203,26 @@ unsafe extern "C" fn lchown(path: *const c_char, owner: c_uint, group: c_uint) -
 unsafe extern "C" fn fchown(file: c_int, owner: c_uint, group: c_uint) -> c_int {
     // SAFETY: the empty path selects the file itself.
     unsafe { fchownat(file, c"".as_ptr(), owner, group, libc::AT_EMPTY_PATH) }
+}
+
+/// Mounts nothing, because a real mount needs root and outlasts a test that is killed. The directory stands in for the tmpfs that
+/// an agent asks for, and is removed with its pod.
+#[unsafe(no_mangle)]
+unsafe extern "C" fn mount(
+    source: *const c_char,
+    target: *const c_char,
+    kind: *const c_char,
+    flags: c_ulong,
+    data: *const c_void,
+) -> c_int {
+    if ACTIVE.get() {
+        // SAFETY: the caller provides a C string or null.
+        let is_tmpfs = !kind.is_null() && unsafe { CStr::from_ptr(kind) } == c"tmpfs";
+        return if is_tmpfs { 0 } else { fail_with(libc::EPERM) as c_int };
+    }
+    let arguments = [source as usize, target as usize, kind as usize, flags as usize, data as usize, 0];
+    // SAFETY: the caller's arguments are passed on.
+    unsafe { kernel(libc::SYS_mount, arguments) as c_int }
 }
 
 /// Refuses IP sockets, so that a client that does not use `wire::transport`, such as a webhook's, cannot reach the real network.

@@ -8,7 +8,6 @@ mod environment;
 mod libc_overrides;
 mod logs;
 mod machine;
-mod mounts;
 pub mod network;
 mod process;
 mod trace;
@@ -60,7 +59,6 @@ pub fn simulate<T: Send>(seed: u64, scenario: impl AsyncFnOnce() -> T + Send) ->
     let mut builder = tempfile::Builder::new();
     builder.prefix("roost-sim-");
     let directory = builder.tempdir_in(MEMORY_DIR).or_else(|_| builder.tempdir())?;
-    let _mounts = mounts::UnmountOnDrop(directory.path());
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().name("simulation".to_owned()).stack_size(STACK_BYTES);
         let thread = thread.spawn_scoped(scope, || run_on_this_thread(seed, directory.path(), scenario))?;

@@ -199,3 +199,19 @@ fn a_pending_load_balancer_has_an_event_with_the_cause() {
         expect(lab, 200, (Method::DELETE, &format!("{CORE}/services/second")), &json!({}));
     });
 }
+
+#[test]
+fn shared_memory_is_not_mounted_on_the_real_machine() {
+    with_tiny(1, |lab| {
+        let container =
+            |name: &str| json!({"name": name, "image": "tiny", "imagePullPolicy": "Never", "command": ["sleep", "1"]});
+        let pod = json!({"metadata": {"name": "pair"}, "spec": {"containers": [container("one"), container("two")]}});
+        create(lab, &format!("{CORE}/pods"), &pod);
+        settle();
+        let running = lab.pods("s1").remove(0);
+        let shared = running.containers[0].mounts.iter().find(|mount| mount.target == "/dev/shm").unwrap();
+        assert!(shared.source.is_dir());
+        let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap();
+        assert!(!mounts.contains(sim::os::directory().to_str().unwrap()), "{mounts}");
+    });
+}
