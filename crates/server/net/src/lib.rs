@@ -213,6 +213,7 @@ impl KernelNetwork {
             + self.apply_encrypted(&mut state, dataplane)
             + self.apply_bgp(&mut state, dataplane);
         let rules = state.table.ensure(Ruleset::new(dataplane, &self.control_ports()), ProjectRules::new(dataplane))?;
+        state.table.forget_unanswered_attempts();
         if self.has_stale_lan_filters.swap(false, Ordering::SeqCst) {
             self.reload_lan_filters();
         }

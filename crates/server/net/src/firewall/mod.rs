@@ -2,5 +2,6 @@
 
 pub mod conflicts;
 pub mod projects;
+mod removed_backends;
 pub mod rules;
 pub mod table;

@@ -4,6 +4,7 @@ use crate::{
     error::{Error, Result},
     firewall::{
         projects::{self, ProjectRules},
+        removed_backends::RemovedBackends,
         rules::{CLEAR_BRIDGE, Ruleset, render_changes, render_whole},
     },
     kernel::{netfilter::Netfilter, resets},
@@ -31,6 +32,7 @@ pub struct Table {
     bridge_error: Option<String>,
     /// Whether the rules for conntrack zones can be loaded, once that has been checked.
     has_zones: Option<bool>,
+    removed: RemovedBackends,
 }
 
 struct AppliedRules {
@@ -49,7 +51,8 @@ impl Table {
     /// Opens a netfilter socket, with the table's state still unknown. `nft` is the program's path. If other programs change
     /// rules, Roost rewrites its own after `rewrite_delay`.
     pub fn open(nft: PathBuf, rewrite_delay: Duration) -> Result<Self> {
-        Ok(Self { nft, netfilter: Netfilter::open()?, applied: None, rewrite_delay, bridge_error: None, has_zones: None })
+        let (netfilter, removed) = (Netfilter::open()?, RemovedBackends::default());
+        Ok(Self { nft, netfilter, applied: None, rewrite_delay, bridge_error: None, has_zones: None, removed })
     }
 
     /// Whether the kernel and nft support the rules for conntrack zones. All other rules work without them.
@@ -126,6 +129,9 @@ impl Table {
             },
             None => {}
         }
+        if text.is_some() {
+            self.removed.update(wanted.tcp_backends(), base::env::instant());
+        }
         self.netfilter.delete_stale_flows(&wanted.udp_changes(former))?;
         if wanted.has_new_exclusive_backend(former) {
             resets::reset(&mut self.netfilter, &|to, translated_to| wanted.exclusive_backend(to, translated_to));
@@ -143,6 +149,17 @@ impl Table {
             at: base::env::instant(),
         });
         Ok(steps > 0)
+    }
+
+    /// Deletes the conntrack entries of the TCP connection attempts that a removed backend has not answered, so that their next SYN
+    /// goes to a present one. A failure is only logged, because it leaves the entries to expire.
+    pub fn forget_unanswered_attempts(&mut self) {
+        let due = self.removed.take_due(base::env::instant());
+        if !due.is_empty()
+            && let Err(error) = self.netfilter.delete_unanswered(&due)
+        {
+            tracing::warn!(%error, "could not delete the connection attempts to a removed backend");
+        }
     }
 
     /// Returns the commands that remove whatever tables for projects the kernel has.

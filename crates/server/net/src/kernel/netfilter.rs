@@ -9,9 +9,9 @@ use crate::{
 };
 use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     io,
-    net::{IpAddr, SocketAddr, SocketAddrV4},
+    net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4},
 };
 
 // Constants from `linux/netfilter/nfnetlink.h`, `nf_tables.h` and `nfnetlink_conntrack.h`.
@@ -28,6 +28,7 @@ const CTA_TUPLE_ORIG: u16 = 1;
 const CTA_TUPLE_REPLY: u16 = 2;
 const CTA_STATUS: u16 = 3;
 const CTA_FILTER: u16 = 25;
+const CTA_STATUS_MASK: u16 = 26;
 const CTA_FILTER_ORIG_FLAGS: u16 = 1;
 /// The filter flag that matches on the protocol (`CTA_FILTER_F_CTA_PROTO_NUM` in the kernel's `nf_internals.h`).
 const PROTOCOL: u32 = 1 << 3;
@@ -115,6 +116,15 @@ impl Netfilter {
         Ok(entries.iter().flatten().filter_map(|body| Connection::read(body)).collect())
     }
 
+    /// Deletes the entries of the IPv4 TCP connections that NAT has led to one of `backends`, and that have had no reply.
+    pub fn delete_unanswered(&mut self, backends: &BTreeSet<Ipv4Addr>) -> io::Result<()> {
+        // Newer kernels then leave out the answered connections, of which a busy server has many.
+        let status = [attribute(CTA_STATUS, &[0; 4]), attribute(CTA_STATUS_MASK, &IPS_SEEN_REPLY.to_be_bytes())].concat();
+        let entries = self.dump(IPV4, &[protocol_filter(TCP), status].concat()).or_else(|_| self.flows(IPV4, TCP))?;
+        let connections = entries.iter().filter_map(|body| Connection::read(body));
+        connections.filter(|one| one.is_unanswered_by(backends)).try_for_each(|one| self.forget(&one))
+    }
+
     /// Deletes a connection's entry, so that its next packet is translated by the present rules.
     pub fn forget(&mut self, connection: &Connection) -> io::Result<()> {
         self.delete_entry(if connection.to.is_ipv4() { IPV4 } else { IPV6 }, &connection.tuple)
@@ -128,11 +138,12 @@ impl Netfilter {
 
     /// Lists the entries of a protocol. Kernels before 5.8 cannot filter, and list those of all protocols.
     fn flows(&mut self, family: u8, protocol: u8) -> io::Result<Vec<Vec<u8>>> {
-        let mut dump = |filter: &[u8]| -> io::Result<Vec<Vec<u8>>> {
-            self.0.send(CT_GET, NLM_F_DUMP, [family, 0, 0, 0], filter)?;
-            self.0.receive_dump(FLOWS_MAX)
-        };
-        dump(&protocol_filter(protocol)).or_else(|_| dump(&[]))
+        self.dump(family, &protocol_filter(protocol)).or_else(|_| self.dump(family, &[]))
+    }
+
+    fn dump(&mut self, family: u8, filter: &[u8]) -> io::Result<Vec<Vec<u8>>> {
+        self.0.send(CT_GET, NLM_F_DUMP, [family, 0, 0, 0], filter)?;
+        self.0.receive_dump(FLOWS_MAX)
     }
 
     fn send(&mut self, kind: u16, flags: u16, attributes: &[u8]) -> io::Result<()> {
@@ -141,7 +152,7 @@ impl Netfilter {
 }
 
 /// The backends of each published UDP port. The key is the virtual address (`None` for a port of the server) and the port.
-pub type UdpTargets = BTreeMap<(Option<std::net::Ipv4Addr>, u16), Vec<SocketAddrV4>>;
+pub type UdpTargets = BTreeMap<(Option<Ipv4Addr>, u16), Vec<SocketAddrV4>>;
 
 /// Builds a conntrack filter for one protocol: `CTA_TUPLE_PROTO` with `CTA_PROTO_NUM`.
 fn protocol_filter(number: u8) -> Vec<u8> {
@@ -157,6 +168,8 @@ pub struct Connection {
     pub to: SocketAddr,
     /// The destination after NAT.
     pub translated_to: SocketAddr,
+    /// Whether the kernel reports that the connection has had no reply.
+    is_unanswered: bool,
     /// The encoded original tuple, which identifies the entry.
     tuple: Vec<u8>,
 }
@@ -165,12 +178,19 @@ impl Connection {
     fn read(body: &[u8]) -> Option<Self> {
         let find = |wanted: u16| attributes(body).find(|(kind, _)| *kind == wanted).map(|(_, value)| value);
         let (original, reply) = (find(CTA_TUPLE_ORIG)?, find(CTA_TUPLE_REPLY)?);
+        let status = find(CTA_STATUS).and_then(|bytes| bytes.try_into().ok()).map(u32::from_be_bytes);
         Some(Self {
             client: endpoint(original, Side::From, TCP)?,
             to: endpoint(original, Side::To, TCP)?,
             translated_to: endpoint(reply, Side::From, TCP)?,
+            is_unanswered: status.is_some_and(|status| status & IPS_SEEN_REPLY == 0),
             tuple: original.to_vec(),
         })
+    }
+
+    fn is_unanswered_by(&self, backends: &BTreeSet<Ipv4Addr>) -> bool {
+        let SocketAddr::V4(backend) = self.translated_to else { return false };
+        self.is_unanswered && self.to != self.translated_to && backends.contains(backend.ip())
     }
 }
 

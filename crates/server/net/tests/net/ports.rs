@@ -1,4 +1,4 @@
-//! Tests clients that use one source port towards several servers, and the closing of the store's port. Needs root.
+//! Tests clients that reuse a source port, and the closing of the store's port. Needs root.
 
 use crate::lab::{Lab, dataplane, pod, reply_with_peer, route};
 use driver::Network;
@@ -38,16 +38,20 @@ fn cluster() -> (Lab, TcpListener) {
     (lab, listener)
 }
 
-/// Connects to the pod through a server, always from the same port. Returns the client's end and the pod's.
-fn connect_through(lab: &Lab, listener: &TcpListener, server: u8) -> [TcpStream; 2] {
+fn connect_from_fixed_port(lab: &Lab, server: u8, timeout: TimeVal) -> nix::Result<TcpStream> {
     let client = lab.client().inside(|| socket(AddressFamily::Inet, SockType::Stream, SockFlag::SOCK_CLOEXEC, None).unwrap());
     setsockopt(&client, sockopt::ReuseAddr, &true).unwrap();
-    setsockopt(&client, sockopt::SendTimeout, &TimeVal::new(10, 0)).unwrap();
+    setsockopt(&client, sockopt::SendTimeout, &timeout).unwrap();
     bind(client.as_raw_fd(), &SockaddrIn::new(0, 0, 0, 0, 20_000)).unwrap();
-    connect(client.as_raw_fd(), &SockaddrIn::new(10, 200, 0, server, 8080)).unwrap();
+    connect(client.as_raw_fd(), &SockaddrIn::new(10, 200, 0, server, 8080)).map(|()| client.into())
+}
+
+/// Connects to the pod through a server, always from the same port. Returns the client's end and the pod's.
+fn connect_through(lab: &Lab, listener: &TcpListener, server: u8) -> [TcpStream; 2] {
+    let client = connect_from_fixed_port(lab, server, TimeVal::new(10, 0)).unwrap();
     let (accepted, peer) = listener.accept().unwrap();
     assert_eq!(peer.ip().to_string(), "10.200.0.100");
-    [client.into(), accepted]
+    [client, accepted]
 }
 
 fn assert_carries_data(ends: &[TcpStream; 2]) {
@@ -70,6 +74,28 @@ fn one_source_port_reaches_the_same_pod_through_every_server() {
         client.send_to(b"?", server).unwrap();
         assert_eq!(client.recv_from(&mut [0; 64]).unwrap().1.to_string(), server);
     }
+}
+
+/// Gives port 8080 of the first server this backend, and repeats that once the previous backend has had its time to answer.
+fn replace_backend(lab: &Lab, backend: &str) {
+    let wanted = dataplane(1, 3, vec![route(Protocol::Tcp, 8080, &[backend])]);
+    lab.server(1).network(|net| net.ensure(&wanted).unwrap());
+    std::thread::sleep(Duration::from_secs(1));
+    lab.server(1).network(|net| net.ensure(&wanted).unwrap());
+}
+
+#[test]
+fn a_source_port_that_has_met_a_dead_backend_reaches_the_next_one() {
+    let (lab, listener) = cluster();
+    lab.server(2).command(&["ip", "link", "set", "eth0", "down"]).unwrap();
+    lab.server(1).network(|net| net.ensure(&dataplane(1, 3, vec![route(Protocol::Tcp, 8080, &["10.88.2.2:80"])])).unwrap());
+    assert!(connect_from_fixed_port(&lab, 1, TimeVal::new(0, 200_000)).is_err());
+    replace_backend(&lab, "10.88.3.2:80");
+    let ends = connect_through(&lab, &listener, 1);
+
+    // A connection that the backend has answered outlasts its removal.
+    replace_backend(&lab, "10.88.2.2:80");
+    assert_carries_data(&ends);
 }
 
 #[test]

@@ -230,6 +230,13 @@ impl Ruleset {
             + &allowed_sources::changes(former, self)
     }
 
+    /// Returns the addresses of the backends of all TCP routes.
+    pub(crate) fn tcp_backends(&self) -> BTreeSet<Ipv4Addr> {
+        let singles = self.routes.iter().filter(|(published, _)| published.protocol == Proto::Tcp).map(|(_, own)| &own.targets);
+        let ranges = self.ranges.iter().filter(|range| range.protocol == Protocol::Tcp).map(|range| &range.targets);
+        singles.chain(ranges).flatten().map(|target| *target.address.ip()).collect()
+    }
+
     /// Whether the two rule sets differ in their [`TableConfig`], so that the tables must be replaced as a whole.
     pub fn needs_rebuild(&self, other: &Self) -> bool {
         self.fixed != other.fixed
