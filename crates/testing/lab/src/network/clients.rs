@@ -6,7 +6,7 @@ use std::{
     net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, UdpSocket},
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     thread::JoinHandle,
     time::Duration,
@@ -129,6 +129,7 @@ pub struct Requests {
 /// A thread that sends requests continuously until it is stopped.
 pub struct RequestLoop {
     stop: Arc<AtomicBool>,
+    counted: Arc<AtomicU64>,
     thread: Option<JoinHandle<Requests>>,
 }
 
@@ -151,19 +152,20 @@ impl Requests {
         netns: &Netns,
         mut work: impl FnMut(u64) -> Result<Option<String>, String> + Send + 'static,
     ) -> RequestLoop {
-        let stop = Arc::new(AtomicBool::new(false));
-        let (netns, stopped) = (netns.clone(), Arc::clone(&stop));
+        let (stop, counted) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
+        let (netns, stopped, progress) = (netns.clone(), Arc::clone(&stop), Arc::clone(&counted));
         let thread = std::thread::spawn(move || {
             netns.enter();
             let mut all = Self::default();
             let mut number = 0;
             while !stopped.load(Ordering::Relaxed) {
                 all.count(work(number));
+                progress.store(all.good + all.bad, Ordering::Relaxed);
                 number += 1;
             }
             all
         });
-        RequestLoop { stop, thread: Some(thread) }
+        RequestLoop { stop, counted, thread: Some(thread) }
     }
 
     fn count(&mut self, outcome: Result<Option<String>, String>) {
@@ -192,6 +194,12 @@ impl Requests {
 }
 
 impl RequestLoop {
+    /// Returns the number of requests that have succeeded or failed so far. A test that needs a certain number waits for it,
+    /// because the rate depends on the machine.
+    pub fn count(&self) -> u64 {
+        self.counted.load(Ordering::Relaxed)
+    }
+
     /// Stops the loop and returns its results.
     pub fn stop(mut self) -> Requests {
         self.stop.store(true, Ordering::Relaxed);

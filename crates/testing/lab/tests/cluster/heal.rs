@@ -155,6 +155,7 @@ fn a_partition_never_duplicates_a_slot_and_heals_quickly() {
     assert!(is_complete(&job, "") && job.instances.len() == 6, "{:?}", job.instances);
     eprintln!("exactly 6 of 6 {:.2} s after healing", healed.elapsed().as_secs_f32());
     for (running, seen) in watchers {
+        eventually(TIMEOUT, "a thousand queries", || running.count() >= 1000);
         let asked = running.stop();
         let seen = seen.lock().unwrap();
         assert!(seen.duplicates.is_empty(), "{:#?}", seen.duplicates);

@@ -130,7 +130,10 @@ fn an_endpoint_keeps_answering_when_the_others_are_killed() {
         endpoint.process.wait(TIMEOUT);
         last.put("/v1/agent/service/register", &json!({"Name": "later"}));
     }
-    std::thread::sleep(Duration::from_millis(500));
+    let (before, killed) = (asked.count(), base::env::instant());
+    eventually(TIMEOUT, "a hundred requests in at least half a second", || {
+        asked.count() >= before + 100 && killed.elapsed() >= Duration::from_millis(500)
+    });
     asked.stop().assert_none_lost(100);
 }
 
