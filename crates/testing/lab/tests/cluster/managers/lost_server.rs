@@ -1,7 +1,13 @@
 //! Tests the loss of the leader's server. Sites must go on serving, and nothing that users have stored may depend on that server.
 
 use super::fixture::{Cluster, MANAGERS, TIMEOUT, others};
-use api::{cluster::access::Link, path, plan::RolloutState, report::Health, view::JobView};
+use api::{
+    cluster::{access::Link, server::Liveness},
+    path,
+    plan::RolloutState,
+    report::Health,
+    view::{JobView, PropagationStatus, ServerView},
+};
 use lab::{Client, OUTSIDE, Output, RequestLoop, Requests, RootFs, command_line::words, eventually, eventually_some, is_long};
 use serde_json::Value;
 use std::{
@@ -120,6 +126,7 @@ impl Traffic {
             let late: Vec<_> = attempts.try_iter().filter_map(|(_, result)| result.err()).collect();
             assert!(late.is_empty(), "{late:?}");
         }
+        eventually(TIMEOUT, "enough requests to the single container", || self.lone.count() >= successes);
         self.lone.stop().assert_none_lost(successes);
     }
 }
@@ -149,6 +156,16 @@ fn kill_during_rollout(cluster: &Cluster) -> &'static str {
     dead
 }
 
+/// Waits until both servers have the current routes. The leader counts only servers that are alive as being behind.
+fn wait_for_routes(cluster: &Cluster, living: [&str; 2]) {
+    eventually(TIMEOUT, "both servers have applied their assignments", || {
+        let status: PropagationStatus = cluster.get(living[0], path::APPLIED);
+        let servers: Vec<ServerView> = cluster.get(living[0], path::SERVERS);
+        let alive = servers.iter().filter(|one| one.liveness == Liveness::Alive && living.contains(&one.spec.name.as_str()));
+        status.behind.is_empty() && alive.count() == living.len()
+    });
+}
+
 #[test]
 fn a_site_serves_while_the_leaders_server_dies() {
     let cluster = &Cluster::up(3);
@@ -166,8 +183,9 @@ fn a_site_serves_while_the_leaders_server_dies() {
         let healthy = job.instances.iter().filter(|one| one.health == Some(Health::Healthy));
         healthy.filter(|one| one.server.as_ref().is_some_and(|server| server.as_str() != dead)).count() == 3
     });
-    // The server without the replacement may get its assignment a moment later. Only the long test limits the time since the kill.
-    traffic.check(&(killed..base::env::instant() + Duration::from_secs(2)), 20);
+    // The server without the replacement may apply its assignment later. Only the long test limits the time since the kill.
+    wait_for_routes(cluster, living);
+    traffic.check(&(killed..base::env::instant()), 20);
 }
 
 #[test]
