@@ -131,12 +131,12 @@ fn logs_come_from_any_server(lab: &Lab) {
     let mut following = lab.command_on("s1", &["logs", "-f", "--tail", "1", "s2:talk"]).start();
     eventually(TIMEOUT, "the last line so far", || following.stderr().contains("bad"));
     // Pause so that `--since` can separate the following lines from the earlier ones.
-    let young = Duration::from_secs(2);
-    std::thread::sleep(young);
+    let paused = base::env::instant();
+    std::thread::sleep(Duration::from_secs(2));
     lab.ok(&["exec", "talk", "--", "/bin/touch", "/go"]);
     eventually(TIMEOUT, "the late line", || following.stdout() == "late\n");
     assert!(following.is_running());
-    let out = lab.ok(&["logs", "--since", "1900ms", "talk"]);
+    let out = lab.ok(&["logs", "--since", &format!("{}ms", paused.elapsed().as_millis()), "talk"]);
     assert_eq!((out.stdout.as_str(), out.stderr.as_str()), ("late\n", ""), "{out}");
     lab.ok(&["rm", "-f", "talk"]);
     assert_eq!(following.wait(TIMEOUT).code, 0);
@@ -292,7 +292,7 @@ fn stats_show_past_samples() {
 }
 
 fn a_bare_name_is_found_and_a_wrong_server_prefix_is_rejected(lab: &Lab) {
-    lab.ok(&["run", "-d", "s2:only", "tiny", "--", "/bin/sleep", "600"]);
+    lab.ok(&["run", "-d", "--stop-timeout", "600s", "s2:only", "tiny", "--", "/bin/sleep", "601"]);
     assert_eq!(lab.command_on("s1", &["exec", "only", "--", "/bin/hostname"]).run().assert_code(0).text(), "only");
     let out = lab.fails(&["exec", "s1:only", "--", "/bin/true"], 3);
     assert!(out.stderr.contains("only"), "{out}");
@@ -300,7 +300,10 @@ fn a_bare_name_is_found_and_a_wrong_server_prefix_is_rejected(lab: &Lab) {
     lab.ok(&["addjob", "tiny", "1", "--name", "job", "--on", "s2", "--stop-timeout", "0", "--", "/bin/sleep", "600"]);
     let out = lab.fails(&["exec", "s1:job/1", "--", "/bin/true"], 3);
     assert_eq!(out.stderr, "error: job/1 is on s2, not on s1\n");
-    // `rm -f` does not wait for a program that ignores SIGTERM, as `sleep` does when it is PID 1.
-    let forced = lab.ok(&["rm", "-f", "only"]);
-    assert!(forced.elapsed < Duration::from_secs(8), "rm waited for the grace period of ten seconds\n{forced}");
+    // `rm -f` does not wait for a program that ignores SIGTERM, as `sleep` does when it is PID 1. The grace period would outlast
+    // the test.
+    lab.ok(&["rm", "-f", "only"]);
+    eventually(TIMEOUT, "the program has ended", || {
+        lab.processes("s2").iter().all(|process| process.argv != ["/bin/sleep", "601"])
+    });
 }

@@ -171,8 +171,8 @@ fn without_i_nothing_is_read_and_with_it_input_stays_open(lab: &Lab) {
     }
     let watching = lab.command(&["attach", "--no-stdin", "c2"]).stdin("not sent\n").start();
     eventually(TIMEOUT, "three", || {
-        let _told = lab.command(&["attach", "c2"]).stdin("three\n").timeout(TIMEOUT).start();
-        std::thread::sleep(Duration::from_millis(300));
+        let told = lab.command(&["attach", "c2"]).stdin("three\n").start();
+        eventually(TIMEOUT, "the line has passed through the container", || told.stdout().contains("three\n"));
         watching.stdout().contains("three\n")
     });
     assert!(!watching.stdout().contains("not sent"));
