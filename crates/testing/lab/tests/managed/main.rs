@@ -111,18 +111,28 @@ struct Login<'a> {
 }
 
 impl Login<'_> {
-    /// Builds a command that runs `mysql` or `psql` on a server, with `sql` as its input.
+    /// Builds a command that runs `mysql` or `psql` on a server, with `sql` as its input. It gives up on a connection after three
+    /// seconds, so that a test can try an instance that may be unreachable.
     fn client(&self, lab: &Lab, server: &str, sql: &str) -> lab::TestCommand {
-        let (Self { user, database, .. }, address) = (self, lab.container(self.instance).address.unwrap());
-        let (variable, line) = match self.engine {
-            "mysql" => ("MYSQL_PWD", format!("mysql --connect-timeout=3 -Nn -h {address} -u {user} {database}")),
-            _ => ("PGPASSWORD", format!("PGCONNECT_TIMEOUT=3 psql -XqAtw -v ON_ERROR_STOP=1 -h {address} -U {user} {database}")),
-        };
-        lab.exec_on(server, &[&["env", &format!("{variable}={}", self.password)], &words(&line)[..]].concat()).stdin(sql)
+        self.client_with_timeout(lab, server, 3).stdin(sql)
     }
 
+    fn client_with_timeout(&self, lab: &Lab, server: &str, seconds: u32) -> lab::TestCommand {
+        let (Self { user, database, .. }, address) = (self, lab.container(self.instance).address.unwrap());
+        let (variable, line) = match self.engine {
+            "mysql" => ("MYSQL_PWD", format!("mysql --connect-timeout={seconds} -Nn -h {address} -u {user} {database}")),
+            _ => (
+                "PGPASSWORD",
+                format!("PGCONNECT_TIMEOUT={seconds} psql -XqAtw -v ON_ERROR_STOP=1 -h {address} -U {user} {database}"),
+            ),
+        };
+        lab.exec_on(server, &[&["env", &format!("{variable}={}", self.password)], &words(&line)[..]].concat())
+    }
+
+    /// Runs SQL that must succeed. The connect timeout includes the start of a backend process and the hashing of the password,
+    /// which take seconds on a loaded machine.
     #[track_caller]
     fn query(&self, lab: &Lab, server: &str, sql: &str) -> String {
-        self.client(lab, server, sql).run().assert_code(0).text().to_owned()
+        self.client_with_timeout(lab, server, 30).stdin(sql).run().assert_code(0).text().to_owned()
     }
 }
