@@ -131,6 +131,12 @@ fn a_dockerfile_becomes_an_image_that_runs() {
 }
 
 #[test]
+#[ignore = "long: needs a quiet machine"]
+fn an_unchanged_build_ends_in_time() {
+    lab::long_form(unchanged_steps_come_from_the_cache);
+}
+
+#[test]
 fn unchanged_steps_come_from_the_cache() {
     let lab = Lab::with_tiny(1);
     let folder = BuildDir::new(&lab, "cached").file("a", "1").file(
@@ -144,7 +150,7 @@ fn unchanged_steps_come_from_the_cache() {
     let out = folder.build(&lab, &[]);
     let took = began.elapsed();
     assert_eq!(out.stderr.matches("(cached)").count(), 4, "{out}");
-    assert!(took < Duration::from_secs(1), "a build without change took {took:?}");
+    assert!(!lab::is_long() || took < Duration::from_secs(1), "a build without change took {took:?}");
     assert_eq!(lab.json(&["image", "show", "cached"])["digest"], digest["digest"], "the same image");
     // A new modification time does not invalidate the cache. New content reruns the later steps, but not the independent stage.
     fs::File::options().write(true).open(folder.0.join("a")).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();

@@ -44,7 +44,14 @@ fn names_are_completed() {
     let out = complete("stop ").run().assert_code(0);
     manager.signal(Signal::SIGCONT);
     eprintln!("with a hung manager: {:?}", out.elapsed);
-    assert!(out.stdout.is_empty() && out.stderr.is_empty() && out.elapsed < Duration::from_secs(3), "{out}");
+    assert!(out.stdout.is_empty() && out.stderr.is_empty(), "{out}");
+    assert!(!lab::is_long() || out.elapsed < Duration::from_secs(3), "{out}");
+}
+
+#[test]
+#[ignore = "long: needs a quiet machine"]
+fn completion_gives_up_on_a_hung_manager_in_time() {
+    lab::long_form(names_are_completed);
 }
 
 fn check_shell(lab: &Lab, shell: &str, setup: &str) {

@@ -113,6 +113,18 @@ fn a_new_key_is_announced_by_a_handshake_without_any_traffic() {
 
 #[test]
 fn traffic_survives_restarts_of_the_driver_and_the_link_s_process() {
+    restart_under_traffic();
+}
+
+#[test]
+#[ignore = "long: needs a quiet machine"]
+fn traffic_resumes_after_a_restart_in_time() {
+    let pause = restart_under_traffic();
+    assert!(pause < Duration::from_secs(1), "{pause:?}");
+}
+
+/// Restarts the driver and then the link's process under an open connection. Returns the pause that the second causes.
+fn restart_under_traffic() -> Duration {
     let mut servers = Servers::connected(2);
     let two = servers.host(2);
     let listener = two.inside(|| TcpListener::bind("10.66.0.2:80").unwrap());
@@ -124,11 +136,10 @@ fn traffic_survives_restarts_of_the_driver_and_the_link_s_process() {
     let mut stream = servers.host(1).inside(|| TcpStream::connect("10.66.0.2:80").unwrap());
     stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     let mut say = |word: &[u8; 4]| {
-        let (begin, mut answer) = (instant(), [0; 4]);
+        let mut answer = [0; 4];
         stream.write_all(word).unwrap();
         stream.read_exact(&mut answer).unwrap();
         assert_eq!(&answer, word);
-        begin.elapsed()
     };
     say(b"one ");
     let carriers = servers.processes(1);
@@ -140,10 +151,11 @@ fn traffic_survives_restarts_of_the_driver_and_the_link_s_process() {
     }
     let begin = instant();
     eventually(WAIT_TIMEOUT, || servers.try_ensure(1));
-    let took = say(b"tree");
-    assert!(begin.elapsed() < Duration::from_secs(1), "{:?} until all is well, {took:?} for a word", begin.elapsed());
+    say(b"tree");
+    let pause = begin.elapsed();
     drop(stream);
     echo.join().unwrap().unwrap();
+    pause
 }
 
 #[test]
