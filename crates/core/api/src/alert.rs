@@ -40,6 +40,8 @@ pub enum Condition {
     RunFailed,
     /// A server's disk, a volume, a share or a pool is full, or soon will be.
     DiskFull,
+    /// A server or a workload is so short of processor time, memory or disk speed that it is late.
+    Overloaded,
     /// A backup failed or is overdue.
     BackupFailed,
     /// The latest commit of a followed branch is not deployed, or its repository cannot be polled.
@@ -66,7 +68,7 @@ pub enum Condition {
 }
 
 impl Condition {
-    pub const ALL: [Self; 22] = [
+    pub const ALL: [Self; 23] = [
         Self::QuorumLost,
         Self::ServerLost,
         Self::PathBroken,
@@ -79,6 +81,7 @@ impl Condition {
         Self::AddressSplit,
         Self::RunFailed,
         Self::DiskFull,
+        Self::Overloaded,
         Self::BackupFailed,
         Self::DeployFailed,
         Self::ScheduleBehind,
@@ -106,6 +109,7 @@ impl Condition {
             Self::AddressSplit => "address_split",
             Self::RunFailed => "run_failed",
             Self::DiskFull => "disk_full",
+            Self::Overloaded => "overloaded",
             Self::BackupFailed => "backup_failed",
             Self::DeployFailed => "deploy_failed",
             Self::ScheduleBehind => "schedule_behind",

@@ -12,6 +12,7 @@ pub mod cluster;
 pub mod collections;
 pub mod docker;
 pub mod error;
+pub mod failure_detection;
 pub mod gpu_demand;
 pub mod identity;
 pub mod image;

@@ -140,7 +140,7 @@ impl Services {
             app_memory: Arc::default(),
             git_work: Arc::new(GitWork::new(repositories)),
             assignments: Assignments::new(&cluster, &agents),
-            heartbeats: Heartbeats::default(),
+            heartbeats: Heartbeats::new(&agents),
             report_bases: ReportBases::default(),
             runner: Runner::new(&operations),
             manifests: Manifests::new(&cluster, &agents, &images, &volumes),
@@ -200,6 +200,7 @@ impl Services {
     /// Starts the subjects' own tasks and the operations. Work that a manager of format 1 left unfinished gets an operation first.
     pub async fn start(&self) -> Result<()> {
         self.assignments.start(&self.scope);
+        self.agents.extensions.start(&self.cluster, &self.scope).await?;
         cluster::keyring::ensure_initialised(&self.cluster).await?;
         self.discovery.start(&self.cluster, &self.scope).await?;
         self.transfers.adopt().await?;

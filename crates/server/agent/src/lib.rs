@@ -18,6 +18,7 @@ mod images;
 mod logs;
 mod manager;
 mod network;
+mod overload;
 mod pod;
 mod resource_usage;
 mod sections;
@@ -122,6 +123,8 @@ pub struct Drivers {
     pub builder: Arc<dyn Builder>,
     /// Starts the worker of a backup session. [`BackupWorker::spawn`] starts the real one.
     pub backup_worker: StartBackupWorker,
+    /// Runs blocking work so that it yields processor and disk to workloads, and returns when it has ended.
+    pub in_background: fn(&mut (dyn FnMut() + Send)),
     /// Passes the assignment to the DNS server. Called at start-up and whenever the assignment's DNS records or subnet change.
     pub names: Arc<dyn Fn(&Assignment) + Send + Sync>,
     /// The names that the DNS server needs while the name table is partial. Without a DNS server, use the default.

@@ -37,6 +37,14 @@ pub struct Reading {
     pub written: u64,
 }
 
+/// The total time for which at least one process has waited for each resource. Only the difference of two readings has a meaning.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Waits {
+    pub cpu: Duration,
+    pub memory: Duration,
+    pub disk: Duration,
+}
+
 /// Reads the cgroup statistics of containers and pods.
 pub trait Meter {
     /// Returns the current statistics. Fails if the container is not running.
@@ -47,6 +55,9 @@ pub trait Meter {
 
     /// Returns the bytes that the pod has read from and written to block devices, or 0 if the kernel does not count them.
     fn disk_io(&self, id: InstanceId) -> u64;
+
+    /// Returns how long a pod, or else the whole server, has waited. What the kernel does not count is zero.
+    fn waits(&self, pod: Option<InstanceId>) -> Waits;
 
     /// Lists the container's processes, ordered by their ids. A container that is not running has none.
     fn processes(&self, id: InstanceId, container: &Name) -> Vec<ContainerProcess>;

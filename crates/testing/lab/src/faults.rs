@@ -1,7 +1,15 @@
 //! Injects faults that last until their handle is dropped.
 
 use crate::{Lab, OUTSIDE, Process};
-use nix::sys::signal::Signal;
+use nix::sys::{signal::Signal, stat};
+use std::{
+    fs,
+    os::unix::fs::MetadataExt as _,
+    path::{Path, PathBuf},
+};
+
+/// The writes per second of a server with a slow disk.
+const SLOW_WRITES: u32 = 25;
 
 /// A fault that is in place. Dropping it undoes the fault, also after a panic, because a frozen disk would block the clean-up.
 pub struct Injected<'a>(Option<Box<dyn FnOnce() + 'a>>);
@@ -33,6 +41,42 @@ pub fn freeze(lab: &Lab, servers: &[&str], text: &str) -> Injected<'static> {
     assert!(!frozen.is_empty(), "no process on {servers:?} has {text:?} in its command line");
     frozen.iter().for_each(|process| process.try_signal(Signal::SIGSTOP));
     Injected::new(move || frozen.iter().for_each(|process| process.try_signal(Signal::SIGCONT)))
+}
+
+/// Limits a server to a percentage of one core, and makes its flushes slow by limiting its writes to the disk.
+pub fn slow_down(lab: &Lab, server: &str, percent: u32) -> Injected<'static> {
+    let (root, own) = (Path::new("/sys/fs/cgroup"), format!("roost-sandbox/{}/{server}", lab.name()));
+    let (disk, quota) = (whole_disk(&lab.server_dir(server)), percent * 1_000);
+    // Each entry has a file, its value during the fault, and its value afterwards.
+    let mut limits = Vec::new();
+    if root.join("cgroup.controllers").exists() {
+        limits.push((root.join(&own).join("cpu.max"), quota.to_string(), "max".to_owned()));
+        limits.push((root.join(&own).join("io.max"), format!("{disk} wiops={SLOW_WRITES}"), format!("{disk} wiops=max")));
+    } else {
+        limits.push((root.join("cpu").join(&own).join("cpu.cfs_quota_us"), quota.to_string(), "-1".to_owned()));
+        // In version 1, the limit of a cgroup does not hold for its descendants.
+        for group in directories(root.join("blkio").join(&own)) {
+            limits.push((group.join("blkio.throttle.write_iops_device"), format!("{disk} {SLOW_WRITES}"), format!("{disk} 0")));
+        }
+    }
+    for (file, during, _) in &limits {
+        // The cgroup of a pod may have been removed meanwhile.
+        assert!(fs::write(file, during).is_ok() || !file.exists(), "cannot write {during} to {}", file.display());
+    }
+    Injected::new(move || limits.iter().for_each(|(file, _, after)| drop(fs::write(file, after))))
+}
+
+/// Returns the numbers of the disk that has a path, such as `8:0`. The kernel limits whole disks, and no partitions.
+fn whole_disk(path: &Path) -> String {
+    let device = path.metadata().unwrap().dev();
+    let own = PathBuf::from(format!("/sys/dev/block/{}:{}", stat::major(device), stat::minor(device)));
+    let disk = if own.join("partition").exists() { own.join("..") } else { own };
+    fs::read_to_string(disk.join("dev")).unwrap().trim().to_owned()
+}
+
+fn directories(top: PathBuf) -> Vec<PathBuf> {
+    let children = fs::read_dir(&top).into_iter().flatten().flatten().map(|entry| entry.path()).filter(|path| path.is_dir());
+    children.flat_map(directories).chain([top]).collect()
 }
 
 /// Makes the sandbox's switch drop the packets that match an expression of nftables, in which `$s1` is a server's address.

@@ -60,6 +60,8 @@ pub const VOLUMES: &str = "volume/";
 /// The prefix of one key per server, written whenever the server's write leases on replicated volumes are renewed. Only the key's
 /// revision is used.
 pub const RENEWALS: &str = "renewal/";
+/// The key of the longest extension that a running lease may have, as a [`crate::Span`]. It is absent while no lease is extended.
+pub const LEASE_EXTENSION: &str = "renewal/_extension";
 /// [`crate::volume::request::ContainerSchedule`] by container.
 pub const SCHEDULES: &str = "schedule/";
 /// [`crate::cluster::transfer::Transfer`] by id: the transfers in progress.

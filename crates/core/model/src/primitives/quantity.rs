@@ -113,6 +113,10 @@ impl Span {
     pub const fn millis(millis: u64) -> Self {
         Self(millis)
     }
+    /// Converts a duration, rounding down.
+    pub fn of(duration: Duration) -> Self {
+        Self(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX))
+    }
     pub const fn duration(self) -> Duration {
         Duration::from_millis(self.0)
     }

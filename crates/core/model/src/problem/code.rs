@@ -80,6 +80,11 @@ pub enum ProblemCode {
     ServerLost,
     /// The server's agent is silent, but its machine answers.
     AgentAway,
+    /// The server is up, but so short of a resource that its programs are late, as `shortage` says.
+    ServerOverloaded,
+    /// An instance of `workload` on `server` works, but is short of a resource, as `shortage` says. The fact `cpu_limit` is
+    /// present if its own limit is the cause.
+    Overloaded,
     /// An instance crashes or fails its checks, or a task has failed.
     Failing,
     /// An instance has no working server.
@@ -165,6 +170,8 @@ impl ProblemCode {
             Self::PathLoss => "the network between {server} and {peers} has packet loss, for {traffic}",
             Self::ServerLost => "the server does not respond",
             Self::AgentAway => "the server's agent is silent",
+            Self::ServerOverloaded => "the server is overloaded: {shortage}",
+            Self::Overloaded => "{workload} is overloaded on {server}: {shortage}",
             Self::DataConflict => "its data on {server} and the cluster's record disagree",
             Self::VolumeUnwritable => "volume {volume} on {server} cannot be written: {fault}",
             Self::DataUnwritable => "its data cannot be written",
@@ -221,6 +228,7 @@ impl ProblemCode {
                 | Self::PathLoss
                 | Self::ServerLost
                 | Self::AgentAway
+                | Self::ServerOverloaded
         )
     }
 

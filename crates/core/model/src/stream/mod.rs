@@ -99,6 +99,9 @@ pub struct ExecRequest {
     /// Keeps the command running if the connection ends. With `detached`, the exit code is then sent when the command has ended.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub outlives_client: bool,
+    /// Gives the command the processor before the container's other processes, within the container's limits. Probes use this.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub urgent: bool,
 }
 
 impl ExecRequest {
@@ -115,7 +118,13 @@ impl ExecRequest {
             detached: false,
             privileged: false,
             outlives_client: false,
+            urgent: false,
         }
+    }
+
+    /// Like [`Self::new`], for a probe. It does not queue behind the container's own work.
+    pub fn probe(container: crate::Name, command: Vec<String>) -> Self {
+        Self { urgent: true, ..Self::new(container, command) }
     }
 }
 

@@ -93,5 +93,5 @@ pub enum SyncPayload {
 }
 
 /// The epoch (count of changes of server) of each volume, by name. The server with the live data sends them to renew its write
-/// leases, and the response lists the renewals that were granted.
+/// leases.
 pub type Epochs = BTreeMap<String, u64>;

@@ -47,6 +47,7 @@ impl ExecConfig {
             detached: false,
             privileged: self.privileged,
             outlives_client: true,
+            urgent: false,
         };
         if request.command.is_empty() || size(&request) > COMMAND_MAX_BYTES {
             return Err(Error::usage(format!("give a command, of at most {} KiB with its variables", COMMAND_MAX_BYTES >> 10)));

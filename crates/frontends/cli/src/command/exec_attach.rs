@@ -102,6 +102,7 @@ pub async fn exec(client: &Client, args: ExecArgs) -> Result<u8> {
         detached: args.detach,
         privileged: args.privileged,
         outlives_client: false,
+        urgent: false,
     };
     let stream = client.upgrade(&action_path(&args.target, "exec"), &request).await?;
     let outcome = Session::new(stream).run(manner).await?;

@@ -13,15 +13,18 @@ use crate::{
     migrate,
 };
 use api::{
-    Error, Name,
+    Error, Name, Span,
     cluster::{managers::ManagerAddress, store_key},
+    failure_detection::{self, Delays},
 };
+use base::env::steady_millis;
 use std::{collections::BTreeSet, io::ErrorKind, net::SocketAddr, time::Duration};
 use store::{Commit, Entry, StoreError};
 use tokio::time::{Instant, timeout};
 
-/// How long a leader whose process accepts connections may write no heartbeat, while the store has a quorum.
-const TAKEOVER_AFTER: Duration = Duration::from_secs(3);
+/// How long a leader whose process accepts connections may write no heartbeat, while the store has a quorum. It grows with
+/// the delays of earlier heartbeats.
+const TAKEOVER_AFTER: Span = Span::seconds(3);
 /// How much each server of the cluster lengthens [`TAKEOVER_AFTER`].
 const TIME_PER_SERVER: Duration = Duration::from_millis(2);
 /// How long the leader's port may take to accept a connection.
@@ -76,6 +79,8 @@ pub struct Candidate {
     /// The leader key and the heartbeat, as last read.
     seen: Vec<Entry>,
     changed: Instant,
+    /// How late the leader's heartbeats have been seen. That includes this manager's own lateness.
+    delays: Delays,
     /// Whether this process has seen a leader work.
     has_followed: bool,
     /// Whether this manager's last claim had no answer, for example because its disk is slow.
@@ -102,6 +107,7 @@ impl Candidate {
             port,
             seen,
             changed: now,
+            delays: Delays::default(),
             has_followed: false,
             has_failed: false,
             is_quicker: None,
@@ -162,13 +168,16 @@ impl Candidate {
         let stalled = (now - std::mem::replace(&mut self.measured, now)).saturating_sub(MAX_POLL_GAP);
         self.quorum_since = status.leader.map(|_| self.quorum_since.map_or(now, |since| since + stalled));
         let Some(since) = self.quorum_since else { return Ok(self.unavailable(no_quorum())) };
-        let limit = TAKEOVER_AFTER + TIME_PER_SERVER * Heartbeat::among(&self.seen).map_or(0, |beat| beat.servers);
+        let (delay, servers) = (self.delays.recent(steady_millis()), Heartbeat::among(&self.seen).map_or(0, |beat| beat.servers));
+        let limit = failure_detection::timeout(TAKEOVER_AFTER, delay).duration() + TIME_PER_SERVER * servers;
         let waited = since.max(self.changed).elapsed();
         if status.is_learner {
             return Ok(if waited < limit { Verdict::Wait } else { Verdict::Unavailable(no_quorum()) });
         }
         let is_replaceable = has_stepped_down || self.leader_port != Port::Open || !is_own && self.outpaces_slow_leader().await;
-        let is_gone = is_own || is_replaceable && self.changed.elapsed() >= MIN_SILENCE;
+        // A stalled machine is as silent as a dead one. It gets its delay only once, because leases must outlast the election.
+        let stall = if self.leader_port == Port::Silent { delay.duration() } else { Duration::ZERO };
+        let is_gone = is_own || is_replaceable && self.changed.elapsed() >= MIN_SILENCE + stall;
         // A manager that is leaving, or whose claim has failed, leads only if no other does.
         let is_preferred = !(self.is_leaving(&self.server) || is_own && self.has_failed);
         let is_due = if is_preferred { is_gone || waited >= limit } else { waited >= 2 * limit };
@@ -197,6 +206,10 @@ impl Candidate {
         // The heartbeat's key starts with the leader's.
         let (_, seen) = self.replication.replica.read_local(store_key::LEADER).await?;
         if seen != self.seen {
+            // The gap of an election is no delay of a leader.
+            if self.has_followed && seen.first() == self.seen.first() {
+                self.delays.record(steady_millis(), Span::of(self.changed.elapsed().saturating_sub(2 * INTERVAL)));
+            }
             self.has_followed |= !self.seen.is_empty();
             (self.seen, self.changed, self.is_quicker) = (seen, base::env::timer(), None);
         }

@@ -57,6 +57,7 @@ fn is_fault(inputs: &Inputs<'_>, key: &AlertKey) -> bool {
     match key.condition {
         Condition::ServerLost => false,
         Condition::DiskFull => disks::is_full(inputs, &key.object) || shared_storage::is_full(inputs, &key.object),
+        Condition::Overloaded => true,
         condition => condition.is_critical(),
     }
 }

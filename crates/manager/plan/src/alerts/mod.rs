@@ -5,6 +5,7 @@ mod data;
 mod dependencies;
 mod disks;
 mod incidents;
+mod overload;
 mod paths;
 mod planned;
 mod service_probes;
@@ -142,6 +143,7 @@ pub fn detect(inputs: &Inputs<'_>) -> Detection {
     disks::detect(inputs, &mut found);
     data::detect(inputs, &mut found);
     writes::detect(inputs, &mut found);
+    overload::detect(inputs, &mut found);
     shared_storage::detect(inputs, &mut found);
     undone_work::detect(inputs, &mut found);
     updates::detect(inputs, &mut found);

@@ -7,6 +7,7 @@ use super::{
     due_work,
     instance::{of_container, of_instance},
     job::{of_job, waiting_problem},
+    overload,
     writes::unwritable_data,
 };
 use crate::{
@@ -43,11 +44,14 @@ pub fn problem_of(state: &ClusterState, target: &Target, now: Timestamp) -> Opti
     storage_problems(state, name).into_iter().next()
 }
 
-/// Returns a workload's problem that the states of its instances do not show: data that cannot be written, or a schedule that is
-/// behind.
+/// Returns a workload's problem that the states of its instances do not show: data that cannot be written, a schedule that is
+/// behind, or overload.
 pub fn undone_work(state: &ClusterState, target: &Target, now: Timestamp) -> Option<Problem> {
     let job = state.jobs.get(&target.name);
-    let Some(volume) = unwritable_data(state, &target.name, target.slot) else { return due_work::of_schedule(state, job?, now) };
+    let Some(volume) = unwritable_data(state, &target.name, target.slot) else {
+        let behind = job.and_then(|job| due_work::of_schedule(state, job, now));
+        return behind.or_else(|| overload::of_workload(state, &target.name, target.slot));
+    };
     let object = ObjectRef::new(if job.is_some() { ObjectKind::Job } else { ObjectKind::Container }, &target.name);
     Some(Problem::new(ProblemCode::DataUnwritable).with_object(object).with_cause(Some(volume)))
 }

@@ -6,6 +6,7 @@ pub mod due_work;
 mod instance;
 mod job;
 pub mod listed;
+pub mod overload;
 mod writes;
 
 pub(crate) use causes::servers_of;

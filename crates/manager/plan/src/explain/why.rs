@@ -419,6 +419,9 @@ fn explain_server(view: &ClusterView<'_>, index: usize) -> Explanation {
             "is cordoned: its instances stay, and only global jobs get new ones".to_owned()
         }
         (Liveness::Alive, true) => format!("is draining: {} still there", format_instance_count(host.instances)),
+        (Liveness::Alive, false) if crate::diagnosis::overload::of_server(view.state, name).is_some() => {
+            "is overloaded: its instances stay, and Roost waits longer for its answers".to_owned()
+        }
         (liveness, _) => describe_liveness(liveness).to_owned(),
     };
     let facts = &seen.spec.facts;

@@ -1,9 +1,9 @@
 //! Decides whether a server is alive, based on its heartbeats and on TCP probes from the control plane.
 
-use api::{Span, Timestamp, cluster::server::Liveness};
+use api::{Span, Timestamp, cluster::server::Liveness, failure_detection};
 
-/// How long a server may send no heartbeat before it no longer counts as alive. Heartbeats are sent every 250 ms, so at 5 %
-/// packet loss, seven in a row are lost once in 10⁹.
+/// How long a server without recent delays may send no heartbeat, and still count as alive. Heartbeats are sent every 250 ms, so
+/// at 5 % packet loss, seven in a row are lost once in 10⁹.
 pub const HEARTBEAT_TIMEOUT: Span = Span::millis(1_800);
 /// The time without a heartbeat after which the control plane tries a TCP connection to the agent's port. Any response, even a
 /// refusal, proves that the machine is up. It is half of [`HEARTBEAT_TIMEOUT`], so that the response arrives before liveness is
@@ -49,6 +49,8 @@ pub struct Signals {
     pub last_answer: Option<Timestamp>,
     /// The result of the previous decision, initially [`Liveness::Unknown`].
     pub current: Liveness,
+    /// The longest recent delay of the server's heartbeats.
+    pub delay: Span,
 }
 
 impl Signals {
@@ -57,14 +59,20 @@ impl Signals {
         self.now.since(self.last_beat.unwrap_or(self.started))
     }
 
+    fn timeout(&self) -> Span {
+        failure_detection::timeout(HEARTBEAT_TIMEOUT, self.delay)
+    }
+
     fn machine_answers(&self) -> bool {
-        self.last_answer.is_some_and(|at| self.now.since(at) <= HEARTBEAT_TIMEOUT)
+        self.last_answer.is_some_and(|at| self.now.since(at) <= self.timeout())
     }
 }
 
 /// Decides the server's liveness.
 pub fn decide(signs: Signals) -> Liveness {
-    if signs.last_beat.is_some() && signs.heartbeat_age() <= HEARTBEAT_TIMEOUT {
+    // A lost server stays lost when its timeout grows.
+    let timeout = if signs.current == Liveness::Lost { HEARTBEAT_TIMEOUT } else { signs.timeout() };
+    if signs.last_beat.is_some() && signs.heartbeat_age() <= timeout {
         return Liveness::Alive;
     }
     if signs.last_beat.is_none() && signs.current == Liveness::Unknown && signs.heartbeat_age() <= START_GRACE {
@@ -146,7 +154,21 @@ mod tests {
 
     fn silent_for(seconds: u64) -> Signals {
         let (started, now) = (Timestamp(0), Timestamp(seconds * 1_000));
-        Signals { now, started, last_beat: Some(started), last_probe: None, last_answer: None, current: Liveness::Alive }
+        Signals {
+            now,
+            started,
+            last_beat: Some(started),
+            last_probe: None,
+            last_answer: None,
+            current: Liveness::Alive,
+            delay: Span(0),
+        }
+    }
+
+    #[test]
+    fn a_server_with_late_heartbeats_gets_more_time() {
+        let after = |seconds| decide_as(ATTENTIVE, Signals { delay: Span::seconds(2), ..silent_for(seconds) });
+        assert_eq!([7, 8].map(after), [Liveness::Alive, Liveness::Lost]);
     }
 
     #[test]

@@ -1,13 +1,14 @@
 //! Decides which hung instances of Autopilot's applications are replaced.
 //!
 //! A replacement helps only if the fault is in the instance. Nothing is therefore replaced for an error status, while all of several
-//! instances fail, while a workload that the job needs is unhealthy, or while the instance's server has a broken path.
+//! instances fail, while a workload that the job needs is unhealthy, or while the instance's server has a broken path. Neither is an
+//! instance that is overloaded, or whose server is.
 
 use super::{
     pages::{has_checks_off, is_upgrading},
     watch::{MemberWatch, PageWatch, SiteWatch},
 };
-use crate::{planner::cluster_view::ClusterView, workload::start_order::unmet_dependency};
+use crate::{diagnosis::overload, planner::cluster_view::ClusterView, workload::start_order::unmet_dependency};
 use api::{
     ClusterState, InstanceId, Name, Span, Timestamp,
     network::site_visits::Answer,
@@ -54,7 +55,13 @@ impl Replacements {
                 // A successor that has never answered shows that replacing does not help.
                 let may_help = member.has_answered || earlier.is_empty() && site.has_lost_requests();
                 let has_budget = earlier.len() < MAX_REPLACEMENTS && !earlier.contains(&now);
-                if may_help && has_budget && state.jobs.get(&instance.job).is_some_and(|job| is_repairable(state, job, now)) {
+                let mut placed = state.placements_named(&instance.job).map(|(_, one)| one);
+                let is_slow = placed.any(|one| one.id == instance.id && overload::may_be_slow(state, &instance.job, &one.server));
+                if may_help
+                    && has_budget
+                    && !is_slow
+                    && state.jobs.get(&instance.job).is_some_and(|job| is_repairable(state, job, now))
+                {
                     self.0.entry(instance.job.clone()).or_default().push(now);
                     let reason = format!("{}/{} hangs: its page {path} {}", instance.job, instance.slot, Answer::Silent);
                     chosen.push(Replacement { job: instance.job.clone(), instance: instance.id, reason });

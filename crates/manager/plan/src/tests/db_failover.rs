@@ -20,7 +20,16 @@ use api::{
 use serde_json::json;
 use std::sync::Arc;
 
-const HEALTHY: Observation = Observation { has_lease_ended: false, silent: None, unlinked: None, stalled: None, alone: None };
+const HEALTHY: Observation = Observation {
+    has_lease_ended: false,
+    silent: None,
+    unlinked: None,
+    stalled: None,
+    alone: None,
+    without_commit: None,
+    delay: Span(0),
+    failovers: None,
+};
 const LOST: Observation = Observation { has_lease_ended: true, silent: Some(Span::seconds(6)), ..HEALTHY };
 const UNLINKED: Observation = Observation { unlinked: Some(Span::seconds(3)), ..HEALTHY };
 
@@ -179,4 +188,26 @@ fn why_suggests_a_promotion_only_if_nothing_takes_over() {
         crate::why(&world.state, &"db".parse().unwrap(), world.now).unwrap().fix.unwrap().contains("db promote")
     });
     assert_eq!(suggests, [true, false]);
+}
+
+#[test]
+fn delays_lengthen_the_waits_for_a_primary_and_for_its_replica() {
+    let (world, delay) = (cluster("auto", Synchronous), Span::seconds(2));
+    let silent = |seconds| step(&world, Observation { silent: Some(Span::seconds(seconds)), delay, ..HEALTHY });
+    assert_eq!([20, 21].map(silent), [None, Some(Step::TakeOver(Cause::Silence))]);
+    let unlinked = |seconds| step(&world, Observation { unlinked: Some(Span::seconds(seconds)), delay, ..HEALTHY });
+    assert_eq!([8, 9].map(unlinked), [None, Some(Step::Detach)]);
+}
+
+#[test]
+fn repeated_failovers_from_silent_primaries_back_off_but_a_lost_server_does_not_wait() {
+    let world = cluster("auto", Synchronous);
+    let after = |seen, count, seconds| {
+        let failovers = Some(db_failover::SilentFailovers { count, since_last: Span::seconds(seconds) });
+        step(&world, Observation { failovers, ..seen }).is_some()
+    };
+    let silent = Observation { silent: Some(Span::seconds(60)), ..HEALTHY };
+    let cases = [(1, 59), (1, 60), (3, 239), (3, 240), (99, 959), (99, 960)];
+    assert_eq!(cases.map(|(count, seconds)| after(silent, count, seconds)), [false, true, false, true, false, true]);
+    assert!(after(LOST, 3, 0));
 }

@@ -321,7 +321,15 @@ fn ports_of_host_programs_and_of_roost_conflict() {
 
 fn signals(now: u64, beat: Option<u64>, answer: Option<u64>, current: Liveness) -> Signals {
     let at = |at: u64| Timestamp(100_000 + at);
-    Signals { now: at(now), started: at(0), last_beat: beat.map(at), last_probe: None, last_answer: answer.map(at), current }
+    Signals {
+        now: at(now),
+        started: at(0),
+        last_beat: beat.map(at),
+        last_probe: None,
+        last_answer: answer.map(at),
+        current,
+        delay: api::Span(0),
+    }
 }
 
 #[test]

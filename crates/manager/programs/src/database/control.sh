@@ -118,7 +118,7 @@ export_log | keep_log)
 check | trial | refusal | convert | upgrade_state | remove_leftovers)
     "$@"
     ;;
-standby | position | has_position | is_complete | await_complete | take_over | shut_down)
+standby | last_commit | position | has_position | is_complete | await_complete | take_over | shut_down)
     "$@"
     ;;
 catch_up | is_level | dump | drop | shell)

@@ -48,7 +48,15 @@ async fn run(ctx: &Arc<AgentContext>, id: InstanceId, command: Option<Vec<String
             None => return Ok(()),
             // Another backup, which may have been interrupted, still has the pod frozen.
             Some((_, false)) if began.elapsed() < limit.duration() => tokio::time::sleep(POLL_INTERVAL).await,
-            Some((name, _)) => return exec::run_to_end(ctx, id, ExecRequest::new(name, command), limit.duration()).await,
+            Some((name, _)) => {
+                return exec::run_to_end(
+                    ctx,
+                    id,
+                    ExecRequest::new(name, command),
+                    crate::overload::time_limit::TimeLimit::fixed(limit.duration()),
+                )
+                .await;
+            }
         }
     }
 }

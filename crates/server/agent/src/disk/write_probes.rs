@@ -3,7 +3,10 @@
 //! one has returned.
 
 use super::host_directory::History;
-use crate::engine::{context::AgentContext, state::State};
+use crate::{
+    engine::{context::AgentContext, state::State},
+    overload::{evidence::Shortage, watch},
+};
 use base::{
     disk::{HANGS, test_write},
     env::{next_tick, timer},
@@ -31,6 +34,8 @@ use tokio::{
 const PERIOD: Duration = Duration::from_secs(10);
 /// A test that takes longer than this hangs. A disk that is merely busy can take several seconds for a flush.
 const HANG_TIMEOUT: Duration = Duration::from_secs(15);
+/// A test that takes longer than this is evidence that the disk is overloaded.
+const SLOW_WRITE: Duration = Duration::from_secs(3);
 /// The most volumes without a fault that one round tests, so that the cost does not grow with their number.
 const VOLUMES_PER_ROUND: usize = 4;
 /// The name of a test's file, where it needs one.
@@ -58,10 +63,13 @@ pub fn start(ctx: &Arc<AgentContext>) {
 async fn watch_state_disk(ctx: Arc<AgentContext>) -> Result<(), String> {
     loop {
         sleep_until(next_tick(PERIOD)).await;
-        let directory = ctx.state_dir.clone();
+        let (directory, began) = (ctx.state_dir.clone(), timer());
         let mut test = pin!(Scope::blocking(move || test_write(&directory, FILE_NAME)));
         let outcome = timeout(HANG_TIMEOUT, &mut test).await;
         let hangs = outcome.is_err();
+        if !hangs && began.elapsed() >= SLOW_WRITE {
+            watch::record_late(&ctx, Shortage::Disk);
+        }
         let fault = outcome.unwrap_or_else(|_| Ok(Some(HANGS.to_owned())))?;
         let problem = fault.map(|fault| Problem::new(ProblemCode::DiskFailing).with_fact("fault", fault));
         ctx.lock().disk_hangs = hangs;

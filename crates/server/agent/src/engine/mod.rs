@@ -191,6 +191,7 @@ impl Engine {
         resource_usage::start(&self.0);
         scope.component("disk", disk::run(ctx()));
         disk::write_probes::start(&self.0);
+        crate::overload::watch::start(&self.0);
         scope.component("checks", service_probe::run(ctx()));
         let engine = self.clone();
         scope.job(async move {

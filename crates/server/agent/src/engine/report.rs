@@ -39,7 +39,8 @@ pub fn report(server: &Name, state: &mut State, now: Instant) -> Report {
         shared: Default::default(),
         sections: state.shutdown.iter().map(|_| (SHUTDOWN_SECTION.to_owned(), SectionReport::default())).collect_map(),
     };
-    state.problems.values().chain(&state.unwritable_volumes).for_each(|problem| report.add_problem(problem.clone()));
+    let problems = state.problems.values().chain(&state.unwritable_volumes).chain(&state.overload.problems);
+    problems.for_each(|problem| report.add_problem(problem.clone()));
     report
 }
 

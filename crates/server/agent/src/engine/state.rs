@@ -77,6 +77,8 @@ pub struct State {
     pub disk_hangs: bool,
     /// The problems of the volumes and host directories whose latest test write has failed.
     pub unwritable_volumes: Vec<Problem>,
+    /// What shows that the server or its pods are overloaded.
+    pub overload: crate::overload::evidence::Evidence,
     /// The server's latest measured resource usage.
     pub usage: ServerUsage,
     /// When each volume in `usage` was created, if its file system records that.

@@ -179,7 +179,7 @@ async fn notify_container(ctx: &Arc<AgentContext>, id: InstanceId, container: &N
         }
         OnChange::Exec(command) => {
             let request = ExecRequest::new(container.clone(), command.clone());
-            exec::run_to_end(ctx, id, request, ON_CHANGE_TIMEOUT).await
+            exec::run_to_end(ctx, id, request, crate::overload::time_limit::TimeLimit::fixed(ON_CHANGE_TIMEOUT)).await
         }
     }
 }

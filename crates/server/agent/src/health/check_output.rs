@@ -2,6 +2,7 @@
 
 use crate::{
     engine::context::AgentContext,
+    overload::time_limit::TimeLimit,
     pod::exec::{self, Pipe},
 };
 use model::{primitives::name::InstanceId, stream::ExecRequest};
@@ -17,7 +18,7 @@ pub async fn run(
     ctx: &Arc<AgentContext>,
     id: InstanceId,
     request: ExecRequest,
-    limit: Duration,
+    limit: TimeLimit<'_>,
 ) -> (Result<(), String>, Vec<String>) {
     let name = request.command.first().cloned().unwrap_or_default();
     let mut command = match exec::start(ctx, id, request).await {

@@ -5,6 +5,7 @@ use crate::{
     health::{self, Role, Tracker, check_output},
     logs::excerpt::excerpt,
     network::dns_config,
+    overload::time_limit::TimeLimit,
     pod::{Pod, exec},
 };
 use base::supervise::Scope;
@@ -20,7 +21,6 @@ use std::{
     sync::Arc,
     time::Duration,
 };
-use tokio::time::timeout;
 use wire::transport::{self, Connection};
 
 /// The number of bytes of a response body that are searched for the expected text.
@@ -54,6 +54,15 @@ pub struct Target {
     /// The container in which a command check runs.
     pub container: Name,
     pub check: HealthCheck,
+    /// Whether a failure can get the container restarted or replaced, which does not help against overload.
+    pub is_patient: bool,
+}
+
+impl Target {
+    fn time_limit<'a>(&self, ctx: &'a Arc<AgentContext>, id: InstanceId) -> TimeLimit<'a> {
+        let base = self.check.timeout.duration();
+        if self.is_patient { TimeLimit::patient(base, ctx, id) } else { TimeLimit::fixed(base) }
+    }
 }
 
 /// Starts the health checks of a pod that has just started, or that a previous agent left running.
@@ -136,7 +145,8 @@ impl Check {
         let target = |tracker: &Tracker| {
             let (told, network) = (state.desired(self.id)?, &state.assignment.as_ref()?.network);
             let address = dns_config::address(told.template, told.pod.address, network);
-            Some(Target { address, container: tracker.container.clone(), check: tracker.check.clone() })
+            let is_patient = matches!(tracker.role, Role::Health | Role::Startup | Role::Liveness);
+            Some(Target { address, container: tracker.container.clone(), check: tracker.check.clone(), is_patient })
         };
         let begun = pod.status.as_ref().is_some_and(|status| status.has_started(&tracker.container));
         let age = pod.age(base::env::timer());
@@ -180,8 +190,8 @@ async fn attempt_with_output(ctx: &Arc<AgentContext>, id: InstanceId, target: &T
         return (attempt(ctx, id, target).await, Vec::new());
     };
     let _permit = ctx.probes.acquire().await;
-    let request = ExecRequest::new(target.container.clone(), argv.clone());
-    let (result, output) = Box::pin(check_output::run(ctx, id, request, target.check.timeout.duration())).await;
+    let request = ExecRequest::probe(target.container.clone(), argv.clone());
+    let (result, output) = Box::pin(check_output::run(ctx, id, request, target.time_limit(ctx, id))).await;
     (result.map_err(|why| format!("its health check fails: {why}")), output)
 }
 
@@ -219,7 +229,7 @@ pub async fn run_hook(ctx: &Arc<AgentContext>, id: InstanceId, target: &Target, 
             ..ExecRequest::new(target.container.clone(), one.command.clone())
         };
         let command = exec::start(ctx, id, request).await.map_err(|error| error.message)?;
-        exec::wait_for_success(command, &name, target.check.timeout.duration()).await?;
+        exec::wait_for_success(command, &name, target.time_limit(ctx, id)).await?;
     }
     Ok(())
 }
@@ -230,7 +240,7 @@ fn without_query(path: &str) -> &str {
 }
 
 async fn run_probe(ctx: &Arc<AgentContext>, id: InstanceId, target: &Target) -> Result<(), String> {
-    let most = target.check.timeout.duration();
+    let most = target.time_limit(ctx, id);
     match &target.check.probe {
         Probe::Tcp(port) => with_timeout(most, tcp(target.address, *port)).await,
         Probe::Http { port, path, host, options } => {
@@ -248,14 +258,14 @@ async fn run_probe(ctx: &Arc<AgentContext>, id: InstanceId, target: &Target) -> 
         }
         Probe::Off => Ok(()),
         Probe::Command(argv) => {
-            let request = ExecRequest::new(target.container.clone(), argv.clone());
+            let request = ExecRequest::probe(target.container.clone(), argv.clone());
             exec::run_to_end(ctx, id, request, most).await
         }
     }
 }
 
-async fn with_timeout(limit: Duration, attempt: impl Future<Output = Result<(), String>>) -> Result<(), String> {
-    timeout(limit, attempt).await.unwrap_or_else(|_| Err(format!("no answer within {} ms", limit.as_millis())))
+async fn with_timeout(limit: TimeLimit<'_>, attempt: impl Future<Output = Result<(), String>>) -> Result<(), String> {
+    limit.run(attempt).await.unwrap_or_else(|| Err(format!("no answer within {} ms", limit.base.as_millis())))
 }
 
 async fn connect(address: Ipv4Addr, port: u16) -> Result<Connection, String> {

@@ -1,6 +1,6 @@
 //! Runs commands in containers. Their streams are handled asynchronously, and a command is killed when its handle is dropped.
 
-use crate::{engine::context::AgentContext, pod::desired::is_job};
+use crate::{engine::context::AgentContext, overload::time_limit::TimeLimit, pod::desired::is_job};
 use base::supervise::Scope;
 use driver::runtime::{DETACH, EXEC_MONITOR_GONE, ExecHandle, KILL_LEFTOVERS, Runtime};
 use model::{
@@ -219,7 +219,7 @@ pub async fn run_to_end(
     ctx: &Arc<AgentContext>,
     id: InstanceId,
     request: ExecRequest,
-    limit: Duration,
+    limit: TimeLimit<'_>,
 ) -> std::result::Result<(), String> {
     let name = request.command.first().cloned().unwrap_or_default();
     let command = start(ctx, id, request).await.map_err(|error| error.message)?;
@@ -228,7 +228,7 @@ pub async fn run_to_end(
 }
 
 /// Discards the output of the command `name`, and fails unless it exits with 0 within `limit`.
-pub async fn wait_for_success(command: RunningCommand, name: &str, limit: Duration) -> std::result::Result<(), String> {
+pub async fn wait_for_success(command: RunningCommand, name: &str, limit: TimeLimit<'_>) -> std::result::Result<(), String> {
     let RunningCommand { stdin, stdout, stderr, control } = command;
     drop(stdin);
     let drain = async {
@@ -241,14 +241,14 @@ pub async fn wait_for_success(command: RunningCommand, name: &str, limit: Durati
         std::future::pending::<Infallible>().await
     };
     let result = tokio::select! {
-        result = tokio::time::timeout(limit, control.wait()) => result,
+        result = limit.run(control.wait()) => result,
         never = drain => match never {},
     };
     match result {
-        Err(_) => Err(format!("command {name} did not end within {} ms", limit.as_millis())),
-        Ok(Err(error)) => Err(error.message),
-        Ok(Ok(0)) => Ok(()),
-        Ok(Ok(code)) => Err(format!("command {name} exited with code {code}")),
+        None => Err(format!("command {name} did not end within {} ms", limit.base.as_millis())),
+        Some(Err(error)) => Err(error.message),
+        Some(Ok(0)) => Ok(()),
+        Some(Ok(code)) => Err(format!("command {name} exited with code {code}")),
     }
 }
 

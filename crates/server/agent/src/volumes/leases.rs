@@ -8,15 +8,20 @@ use crate::{
     manager::leader::ManagerLocation,
     volumes::gate,
 };
-use base::supervise::Scope;
+use base::{supervise::Scope, sync::IgnorePoison as _};
 use futures_util::{StreamExt as _, future::join_all, stream::FuturesUnordered};
 use http::Method;
 use model::{
     Name, Span,
     collections::CollectMap as _,
+    failure_detection::Delays,
     path,
     problem::ProblemCode,
-    volume::{AssignedVolume, Role, agent_request::Epochs, lease},
+    volume::{
+        AssignedVolume, Role,
+        agent_request::Epochs,
+        lease::{self, Grant, Grants},
+    },
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,11 +29,17 @@ use std::{
     net::SocketAddr,
     path::PathBuf,
     pin::pin,
-    sync::Arc,
+    sync::{Arc, Mutex},
     time::Duration,
 };
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::{
+    sync::Semaphore,
+    time::{Instant, timeout, timeout_at},
+};
 use wire::{client::Client, identity::LiveIdentity};
+
+/// The most requests for renewals that a slow manager has open from one server.
+const MAX_OPEN_REQUESTS: usize = 4;
 
 /// The volumes whose leases this server holds, by name.
 type LeasedVolumes = BTreeMap<String, AssignedVolume>;
@@ -47,21 +58,55 @@ pub struct LeaseClient {
     pub identity: LiveIdentity,
 }
 
+/// What overlapping renewals share.
+struct Renewals {
+    open_requests: Semaphore,
+    timing: Mutex<Timing>,
+}
+
+/// How long this server has recently waited for renewals. Times are on the boot clock.
+#[derive(Default)]
+struct Timing {
+    /// When the first renewal began that no other has answered since.
+    waiting_since: Option<u64>,
+    delays: Delays,
+}
+
+impl Renewals {
+    /// Notes the start of a renewal, and returns the extension that the recent delays call for.
+    fn begin(&self, own_delay: Span) -> Span {
+        let (now, mut timing) = (base::env::boot_millis(), self.timing.lock().ignore_poison());
+        timing.waiting_since.get_or_insert(now);
+        lease::wanted_extension(timing.delays.recent(now).max(own_delay))
+    }
+
+    /// Notes that the manager has answered a request.
+    fn answered(&self, sent: &SentAt) {
+        let (now, mut timing) = (base::env::boot_millis(), self.timing.lock().ignore_poison());
+        // The longer wait may have been an outage, which does not count.
+        for since in [Some(sent.boot), timing.waiting_since.take()].into_iter().flatten() {
+            timing.delays.record(now, Span(now.saturating_sub(since)));
+        }
+    }
+}
+
 impl LeaseClient {
     /// Renews this server's leases until shutdown. It is idle while there are none. A renewal starts in each period, which is a
     /// fifth of the shortest lease, even if earlier ones are still waiting for their answers.
     pub async fn run(self, ctx: Arc<AgentContext>) -> Result<(), String> {
+        let shared = Renewals { open_requests: Semaphore::new(MAX_OPEN_REQUESTS), timing: Mutex::default() };
         let (mut wakes, mut renewals) = (ctx.storage.listen(), FuturesUnordered::new());
         loop {
             start_promise_timers(&mut ctx.lock());
             let (held, began) = (leased_volumes(&ctx.lock()), base::env::timer());
             let Some(period) = held.values().filter_map(|volume| volume.lease).min().map(lease::renewal_interval) else {
                 renewals.clear();
+                shared.timing.lock().ignore_poison().waiting_since = None;
                 wakes.changed().await.map_err(|error| error.to_string())?;
                 continue;
             };
             let (held, replaced) = (renewable(&ctx, held).await, self.manager.link().replaced);
-            renewals.push(self.renew(&ctx, held, period.duration()));
+            renewals.push(self.renew(&ctx, &shared, held, period.duration()));
             let next = async {
                 while let Some(renewed) = renewals.next().await {
                     ctx.set_failure("leases", ProblemCode::LeaseNotWritten, renewed.err().map(|error| error.to_string()));
@@ -76,11 +121,10 @@ impl LeaseClient {
         }
     }
 
-    /// Asks the manager for a renewal. After one and a half periods, the servers with copies are asked too. The manager's answer
-    /// counts for three periods, so a slow manager has at most three open requests from a server.
-    async fn renew(&self, ctx: &Arc<AgentContext>, held: LeasedVolumes, period: Duration) -> io::Result<()> {
+    /// Asks the manager for a renewal. After one and a half periods, the servers with copies are asked too.
+    async fn renew(&self, ctx: &Arc<AgentContext>, shared: &Renewals, held: LeasedVolumes, period: Duration) -> io::Result<()> {
         let patience = period * 3 / 2;
-        let mut by_manager = pin!(self.renew_with_manager(ctx, held.clone(), period * 3));
+        let mut by_manager = pin!(self.renew_with_manager(ctx, shared, held.clone(), period));
         match timeout(patience, &mut by_manager).await {
             Ok(Some(renewed)) => renewed,
             Ok(None) => self.renew_with_promises(ctx, held, patience).await,
@@ -91,17 +135,22 @@ impl LeaseClient {
         }
     }
 
-    /// Extends the leases that the manager grants. Returns `None` if the request has failed or has exceeded `time_limit`.
+    /// Extends the leases that the manager grants. Its answer counts for three periods and the wanted extension. Returns `None` if
+    /// there is none by then, or if too many requests are open.
     async fn renew_with_manager(
         &self,
         ctx: &Arc<AgentContext>,
-        mut held: LeasedVolumes,
-        time_limit: Duration,
+        shared: &Renewals,
+        held: LeasedVolumes,
+        period: Duration,
     ) -> Option<io::Result<()>> {
-        let sent = SentAt::now();
-        let granted = request_renewal(&self.manager.link().client, path::AGENT_LEASES, &epochs_of(&held), time_limit).await?;
-        held.retain(|name, _| granted.contains_key(name));
-        Some(extend_leases(ctx, &held, &sent))
+        let own_delay = ctx.lock().overload.recent_delay();
+        let (extension, sent) = (shared.begin(own_delay), SentAt::now());
+        let _permit = shared.open_requests.try_acquire().ok()?;
+        let (url, time_limit) = (format!("{}?extension={}", path::AGENT_LEASES, extension.0), period * 3 + extension.duration());
+        let granted = request_renewal(&self.manager.link().client, &url, &epochs_of(&held), time_limit).await?;
+        shared.answered(&sent);
+        Some(extend_leases(ctx, &held, &granted, &sent))
     }
 
     /// Extends the lease of each volume for which all servers with a copy promise not to take over.
@@ -126,10 +175,11 @@ impl LeaseClient {
                 servers.iter().zip(&answers).filter(|(_, answer)| answer.as_ref().is_some_and(|all| all.contains_key(name)));
             volume.is_promised(&promised.map(|(server, _)| server.clone()).collect())
         });
-        extend_leases(ctx, &held, &sent)
+        let granted = held.iter().map(|(name, volume)| (name.clone(), Grant::Normal(volume.epoch))).collect_map();
+        extend_leases(ctx, &held, &granted, &sent)
     }
 
-    async fn ask_peer(&self, ctx: &AgentContext, server: &Name, epochs: &Epochs, time_limit: Duration) -> Option<Epochs> {
+    async fn ask_peer(&self, ctx: &AgentContext, server: &Name, epochs: &Epochs, time_limit: Duration) -> Option<Grants> {
         let address = ctx.lock().assignment.as_ref()?.network.peers.iter().find(|peer| peer.name == *server)?.underlay;
         let client = Client::tls_to(SocketAddr::new(address, path::AGENT_PORT), &self.identity, server).ok()?;
         request_renewal(&client, &format!("{}:promise", path::VOLUMES), epochs, time_limit).await
@@ -196,7 +246,7 @@ async fn drop_unflushed(ctx: &Arc<AgentContext>, held: &mut LeasedVolumes) {
     }
 }
 
-async fn request_renewal(client: &Client, path: &str, epochs: &Epochs, time_limit: Duration) -> Option<Epochs> {
+async fn request_renewal(client: &Client, path: &str, epochs: &Epochs, time_limit: Duration) -> Option<Grants> {
     timeout(time_limit, client.send(Method::POST, path, epochs)).await.ok()?.ok()
 }
 
@@ -219,7 +269,7 @@ impl SentAt {
     }
 }
 
-fn extend_leases(ctx: &Arc<AgentContext>, volumes: &LeasedVolumes, sent: &SentAt) -> io::Result<()> {
+fn extend_leases(ctx: &Arc<AgentContext>, volumes: &LeasedVolumes, granted: &Grants, sent: &SentAt) -> io::Result<()> {
     let directory = directory(ctx);
     fs::create_dir_all(&directory)?;
     for (name, volume) in volumes {
@@ -227,9 +277,10 @@ fn extend_leases(ctx: &Arc<AgentContext>, volumes: &LeasedVolumes, sent: &SentAt
         // its takeover.
         let is_same =
             ctx.lock().leased_volume(name).is_some_and(|told| (&told.copies, told.lease) == (&volume.copies, volume.lease));
-        let Some((key, lease)) = gate::lease_name(name, volume).zip(volume.lease).filter(|_| is_same) else { continue };
+        let length = volume.lease.zip(granted.get(name)).map(|(lease, grant)| grant.length(lease));
+        let Some((key, lease)) = gate::lease_name(name, volume).zip(length).filter(|_| is_same) else { continue };
         let mut tenure = ctx.lock().gate.tenures.get(&key).map(|(tenure, _)| *tenure).unwrap_or_default();
-        // A later renewal may have been answered first.
+        // A later renewal may have been answered first, or an earlier one was longer.
         if tenure.deadline > sent.boot + lease.0 {
             continue;
         }

@@ -3,7 +3,7 @@
 use super::{Faults, lock};
 use crate::{
     DriverError, Result,
-    counters::{Meter, Reading},
+    counters::{Meter, Reading, Waits},
     image::Upper,
     runtime::{Console, Inspect, Listeners, PodUsage},
 };
@@ -14,7 +14,7 @@ use std::{
     io::Write,
     path::{Path, PathBuf},
     sync::Mutex,
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 /// A fake [`Inspect`] that uses subdirectories of a directory created by the test.
@@ -24,6 +24,8 @@ pub struct FakeInspect {
     directory: PathBuf,
     console: Mutex<Option<Console>>,
     loads: Mutex<BTreeMap<InstanceId, Load>>,
+    /// Since when each throttled pod has been held back.
+    throttled: Mutex<BTreeMap<InstanceId, Instant>>,
 }
 
 /// The load that a test has given a pod.
@@ -48,7 +50,19 @@ impl FakeInspect {
     /// Creates the fake. A pod's logs are in `<directory>/<id>/logs`, its root file system in `<directory>/<id>/root`, and its
     /// writable layer, if any, in `<directory>/<id>/upper`.
     pub fn new(directory: &Path) -> Self {
-        Self { faults: Faults::default(), directory: directory.to_owned(), console: Mutex::default(), loads: Mutex::default() }
+        let (console, loads, throttled) = Default::default();
+        Self { faults: Faults::default(), directory: directory.to_owned(), console, loads, throttled }
+    }
+
+    /// Makes a pod use up its CPU quota in every period from now on, or ends that.
+    pub fn set_throttled(&self, id: InstanceId, is_throttled: bool) {
+        let mut all = lock(&self.throttled);
+        all.remove(&id);
+        all.extend(is_throttled.then(|| (id, base::env::timer().into_std())));
+    }
+
+    fn throttled_for(&self, id: InstanceId) -> Duration {
+        lock(&self.throttled).get(&id).map_or(Duration::ZERO, |since| base::env::timer().into_std() - *since)
     }
 
     /// Makes a pod use this much CPU and memory from now on.
@@ -93,7 +107,12 @@ impl Meter for FakeInspect {
 
     fn reading(&self, id: InstanceId, _: &Name) -> Result<Reading> {
         self.faults.enter("reading", id)?;
-        Ok(Reading { working_set: 4096, threads: 1, ..Reading::default() })
+        let periods = u64::try_from(self.throttled_for(id).as_millis() / 100).unwrap_or(u64::MAX);
+        Ok(Reading { working_set: 4096, threads: 1, periods, throttled_periods: periods, ..Reading::default() })
+    }
+
+    fn waits(&self, pod: Option<InstanceId>) -> Waits {
+        Waits { cpu: pod.map_or(Duration::ZERO, |id| self.throttled_for(id)), ..Waits::default() }
     }
 
     fn processes(&self, _: InstanceId, container: &Name) -> Vec<model::stream::ContainerProcess> {

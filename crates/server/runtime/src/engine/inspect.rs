@@ -121,6 +121,11 @@ impl Meter for Inspector {
         self.layout.metrics(&format!("{}/{id}/{container}", self.options.cgroup_parent)).ok_or_else(|| not_running(id))
     }
 
+    fn waits(&self, pod: Option<InstanceId>) -> driver::counters::Waits {
+        use crate::cgroup::pressure::{of_cgroup, of_server};
+        pod.map_or_else(of_server, |id| of_cgroup(&self.layout, &format!("{}/{id}", self.options.cgroup_parent)))
+    }
+
     fn processes(&self, id: InstanceId, container: &Name) -> Vec<ContainerProcess> {
         let pids = self.layout.processes(&format!("{}/{id}/{container}", self.options.cgroup_parent));
         pids.into_iter().filter_map(procfs::describe).take(PROCESSES_MAX).collect()

@@ -33,6 +33,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
+/// The nice value of an urgent command, which then has the weight of 87 ordinary processes. It counts only within the container's
+/// cgroup (sched(7)), so the command takes nothing from other containers.
+const URGENT_NICENESS: i32 = -20;
+
 /// Runs `roost shim exec` and returns its exit code. Standard input is a socket on which the agent sends the command. A forked
 /// child that outlives this process runs and monitors the command, so that the agent does not have to wait for it.
 pub(crate) fn run() -> u8 {
@@ -93,6 +97,7 @@ struct Entry {
     user_namespace: bool,
     limits: Rlimits,
     oom_score: String,
+    is_urgent: bool,
 }
 
 fn enter(task: &Enter, streams: Vec<OwnedFd>, group: &mut ExecCgroup) -> Result<StartedCommand> {
@@ -164,6 +169,7 @@ fn prepare(task: &Enter, group: &ExecCgroup) -> Result<Entry> {
         user_namespace: container.user_namespace,
         limits: Rlimits::from_process(task.pid, &container.tuning),
         oom_score: std::fs::read_to_string(format!("/proc/{}/oom_score_adj", task.pid)).unwrap_or_default(),
+        is_urgent: request.urgent,
     })
 }
 
@@ -187,6 +193,10 @@ fn exec_command(entry: Entry, streams: Vec<OwnedFd>, terminal: Option<i32>, erro
 }
 
 fn enter_container(entry: &Entry, streams: &[OwnedFd]) -> Result<()> {
+    if entry.is_urgent {
+        // SAFETY: the call takes only integers. Without `CAP_SYS_NICE` it fails, and the command runs like any other.
+        unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, URGENT_NICENESS) };
+    }
     for mut entrance in &entry.cgroup_files {
         // Writing 0 moves the writing process.
         entrance.write_all(b"0").map_err(|e| Error::call("enter the container's cgroup", e))?;

@@ -258,6 +258,7 @@ pub fn request(command: &[&str]) -> ExecRequest {
         detached: false,
         privileged: false,
         outlives_client: false,
+        urgent: false,
     }
 }
 

@@ -5,17 +5,74 @@
 //! else by getting *every* server that has a copy to promise not to take over. A manager or server extends its [`TakeoverTimer`]
 //! before it grants a renewal. The manager names a new holder only after the manager's timer expires, and the new holder starts
 //! only after its own timer expires.
+//!
+//! A holder whose renewals are late asks the manager for an *extension*. The [`Grant`] states it, so both sides count with the same
+//! length. A shorter renewal never shortens a running lease. Promises have the normal length.
 
 #[cfg(test)]
 mod tests;
 
 use super::{AssignedVolume, Replication, Role};
-use crate::{Name, Span};
-use std::collections::BTreeSet;
+use crate::{Name, Span, failure_detection};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The minimum time that other nodes wait beyond the end of a lease. It covers the time that the kernel takes to kill the
 /// writers.
 const MARGIN_MIN: Span = Span::seconds(1);
+
+/// No extension makes a lease longer than this. It leaves time for an election and a promotion within 45 s of a power cut.
+const EXTENDED_MAX: Span = Span::seconds(20);
+
+/// The query of a request for renewals.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RenewalQuery {
+    /// By how much the holder wants its leases to be longer than normal.
+    #[serde(default)]
+    pub extension: Span,
+}
+
+/// The renewal of one lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(untagged)]
+#[schemars(rename = "LeaseGrant")]
+pub enum Grant {
+    /// The lease of this epoch is renewed for its normal length.
+    Normal(u64),
+    /// The lease is renewed for longer than its normal length.
+    Extended {
+        /// The additional time.
+        extension: Span,
+    },
+}
+
+/// The renewals that a request has obtained, by volume.
+pub type Grants = BTreeMap<String, Grant>;
+
+impl Grant {
+    pub const fn new(epoch: u64, extension: Span) -> Self {
+        if extension.0 == 0 { Self::Normal(epoch) } else { Self::Extended { extension } }
+    }
+
+    /// Returns the length of the renewal, for a lease whose normal length is `lease`.
+    pub const fn length(self, lease: Span) -> Span {
+        match self {
+            Self::Normal(_) => lease,
+            Self::Extended { extension } => Span(lease.0.saturating_add(extension.0)),
+        }
+    }
+}
+
+/// Returns the extension that a holder asks for after a delay. It is in whole seconds, so a quiet cluster needs none.
+pub fn wanted_extension(delay: Span) -> Span {
+    Span::seconds(failure_detection::timeout(Span(0), delay).0 / 1_000)
+}
+
+/// Returns the part of an extension that a lease of this normal length can have.
+pub fn limit_extension(lease: Span, extension: Span) -> Span {
+    extension.min(Span(EXTENDED_MAX.0.saturating_sub(lease.0)))
+}
 
 /// Returns how long other nodes wait for a lease to expire: the lease plus a margin. Clocks that are 5 % fast and 5 % slow differ
 /// by 10.5 %, so a margin of a tenth would not be enough.
@@ -33,6 +90,12 @@ impl Replication {
     /// server that is cut off keeps writing until its lease ends.
     pub fn max_copy_age(&self) -> Span {
         Span(self.rpo.0.saturating_sub(with_margin(self.lease).0))
+    }
+
+    /// Returns the longest extension of the lease after which a copy of this age still meets the recovery point objective. Half of
+    /// the spare time is left for the margin and for the fail-over itself.
+    pub fn max_extension(&self, copy_age: Span) -> Span {
+        limit_extension(self.lease, Span(self.max_copy_age().0.saturating_sub(copy_age.0) / 2))
     }
 }
 

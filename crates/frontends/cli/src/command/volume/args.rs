@@ -105,8 +105,8 @@ pub struct Settings {
     /// Maximum period of writes that an automatic fail-over may lose [default: 60s]
     #[arg(long, value_name = "DURATION")]
     rpo: Option<Span>,
-    /// Time within which the server that writes the volume stops its containers if it is disconnected [default: 15s, or a third
-    /// of --rpo]
+    /// Time within which the server that writes the volume stops its containers if it is disconnected; overload can lengthen it
+    /// [default: 15s, or a third of --rpo]
     #[arg(long, value_name = "DURATION")]
     lease: Option<Span>,
     /// Interval between scheduled snapshots; 0 removes the schedule

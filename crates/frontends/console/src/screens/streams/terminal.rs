@@ -76,6 +76,7 @@ pub fn accept(cx: &Context, parts: &mut Parts) -> Result<Response> {
         detached: false,
         privileged: false,
         outlives_client: false,
+        urgent: false,
     };
     let client = cx.client();
     // The task needs no owner: it ends when either connection does.

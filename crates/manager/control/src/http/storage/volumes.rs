@@ -13,6 +13,7 @@ use api::{
     volume::{
         Storage, VolumeSnapshot,
         agent_request::Epochs,
+        lease::{Grants, RenewalQuery},
         request::{CloneVolume, FailOver, MoveVolume, NewVolume, NewVolumeSnapshot, VolumeDetails, VolumeSettings},
     },
 };
@@ -77,8 +78,9 @@ pub const OPERATIONS: &[Operation] = &[
         .query::<VolumeChangeQuery>()
         .json_response::<ChangeSummary>(),
     op::post("/v1/agent/leases", "agent_leases", "Renew the leases of the calling server's volumes")
+        .query::<RenewalQuery>()
         .request_body::<Epochs>()
-        .json_response::<Epochs>(),
+        .json_response::<Grants>(),
 ];
 
 pub fn routes() -> Router<ApiState> {
@@ -272,12 +274,13 @@ async fn restore_snapshot(
 async fn renew(
     Acting { subject: volumes, actor }: Acting<Volumes>,
     State(databases): State<service::managed::databases::Databases>,
+    Query(RenewalQuery { extension }): Query<RenewalQuery>,
     Body(asked): Body<Epochs>,
-) -> JsonResult<Epochs> {
-    let mut granted = databases.renew_leases(&actor, &asked).await?;
+) -> JsonResult<Grants> {
+    let mut granted = databases.renew_leases(&actor, &asked, extension).await?;
     // A request for no lease asks whether this manager can still commit.
     if asked.is_empty() || granted.len() < asked.len() {
-        granted.extend(volumes.renew(&actor, asked).await?);
+        granted.extend(volumes.renew(&actor, asked, extension).await?);
     }
     Ok(Json(granted))
 }

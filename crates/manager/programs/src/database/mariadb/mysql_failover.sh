@@ -76,6 +76,9 @@ require_waiting() {
     [ "$(sql -e "SELECT $(counter STATUS) = 'ON' AND @@rpl_semi_sync_master_wait_no_slave AND @@rpl_semi_sync_master_timeout > 1e12")" = 1 ]
 }
 
+# Names the last commit that the replica has received.
+last_commit() { replica_says Gtid_IO_Pos; }
+
 log_position() { sql -e 'SELECT @@gtid_binlog_pos'; }
 
 # Succeeds if the replica has applied a position within two seconds.

@@ -17,8 +17,8 @@ setpriv_version=$(setpriv --version 2> /dev/null || true)
 as_postgres() (become_postgres "$@")
 
 sql() (export PGOPTIONS="-c client_min_messages=warning ${PGOPTIONS:-}" && become_postgres psql -XqAt -v ON_ERROR_STOP=1 "$@")
-# The server would log a failed login for each check by root.
-answers() { as_postgres pg_isready -q; }
+# The server would log a failed login for each check by root. The caller decides how long a busy server may take.
+answers() { as_postgres pg_isready -q -t 30; }
 
 prepare() {
     owned_directory postgres /run/postgresql

@@ -42,6 +42,9 @@ require_waiting() {
     sql -c CHECKPOINT
 }
 
+# Names the last commit that the replica has applied. The log also advances without commits.
+last_commit() { sql -c 'SELECT pg_last_xact_replay_timestamp()'; }
+
 log_position() { sql -c 'SELECT pg_current_wal_flush_lsn()'; }
 
 # Succeeds if a condition holds within two seconds.

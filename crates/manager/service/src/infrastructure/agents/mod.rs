@@ -1,14 +1,17 @@
 //! The manager's connections to the agents: one client per server, created on first use.
 
 mod callbacks;
+mod delays;
 mod host_ports;
 mod host_routes;
 mod image_grants;
+mod lease_extensions;
 mod propagation;
 mod reboot_needs;
 pub mod sync_relay;
 
 pub use callbacks::Callbacks;
+pub use delays::ServerDelays;
 pub use image_grants::{ImageGrant, ImageGrants};
 pub use propagation::SentRevision;
 
@@ -33,6 +36,8 @@ pub struct Agents {
     pub calls: Arc<Callbacks>,
     pub(crate) images: Arc<ImageGrants>,
     sent: Arc<SentRevisions>,
+    pub(crate) delays: ServerDelays,
+    pub(crate) extensions: lease_extensions::LeaseExtensions,
 }
 
 /// How an agent is reached.
@@ -46,7 +51,8 @@ impl Agents {
     /// Creates a handle whose clients authenticate with the manager's identity.
     pub fn new(cluster: &Cluster, identity: impl Into<LiveIdentity>) -> Self {
         let (cluster, identity) = (cluster.clone(), identity.into());
-        Self { cluster, identity, clients: Arc::default(), calls: Arc::default(), images: Arc::default(), sent: Arc::default() }
+        let (clients, calls, images, sent, delays, extensions) = Default::default();
+        Self { cluster, identity, clients, calls, images, sent, delays, extensions }
     }
 
     /// Returns the client for the agent of the server with this name.

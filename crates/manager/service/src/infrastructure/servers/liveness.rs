@@ -1,7 +1,7 @@
 //! Derives the liveness of servers from their heartbeats. The rule itself is [`plan::planner::liveness::decide_as`].
 
 use super::followers::Followers;
-use crate::infrastructure::agents::Agents;
+use crate::infrastructure::agents::{Agents, ServerDelays};
 use admit::Actor;
 use api::{
     ClusterState, Name, Timestamp,
@@ -41,6 +41,8 @@ const PROBE_OVERDUE: Duration = Duration::from_secs(1);
 const PROBES_MAX: usize = 512;
 /// A longer gap between two batches of heartbeats means that the manager was not running. Even empty batches come twice as often.
 const LISTENING_GAP_MAX: Span = Span::millis(700);
+/// The longest normal gap between two heartbeats. An agent of a large cluster leaves out every second one.
+const NORMAL_GAP: Span = Span::millis(550);
 /// An evaluation that is later than this shows that the manager is behind with its work.
 const LATENESS_MAX: Duration = Duration::from_millis(500);
 /// The rest after an evaluation, in whole milliseconds, is the number of servers divided by this. It bounds the share of a core that
@@ -55,6 +57,7 @@ pub struct Heartbeats {
     listening: Arc<Mutex<Listening>>,
     /// Signalled when a server is heard from after a silence.
     server_returned: Signal,
+    delays: ServerDelays,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -64,6 +67,8 @@ struct LastContact {
     probe: Option<Timestamp>,
     answer: Option<Timestamp>,
     probing: bool,
+    /// When the last heartbeat datagram of the agent's present process arrived.
+    datagram: Option<Timestamp>,
     /// The unanswered probes since the last heartbeat or answer.
     misses: Misses,
 }
@@ -87,6 +92,10 @@ struct Listening {
 }
 
 impl Heartbeats {
+    pub(crate) fn new(agents: &Agents) -> Self {
+        Self { delays: agents.delays.clone(), ..Self::default() }
+    }
+
     fn with_contact<T>(&self, server: &Name, change: impl FnOnce(&mut LastContact) -> T) -> T {
         let mut signs = self.contacts.lock().ignore_poison();
         change(signs.entry(server.clone()).or_default())
@@ -125,12 +134,23 @@ impl Heartbeats {
 
     /// Registers the heartbeat key of an agent's new session.
     pub fn set_key(&self, server: &Name, key: Key) {
+        // The gap of an agent's restart is no delay.
+        self.with_contact(server, |signs| signs.datagram = None);
         self.keys.set(server, key);
     }
 
     fn record_batch(&self, servers: &[Name]) {
-        servers.iter().for_each(|server| self.record_contact(server));
-        let (mut listening, now) = (self.listening.lock().ignore_poison(), now());
+        let now = now();
+        let listening_for = self.listening_for(now);
+        for server in servers {
+            let mut gap = Span(0);
+            self.update_contact(server, |signs| gap = signs.datagram.replace(now).map_or(gap, |before| now.since(before)));
+            // A gap in which the manager did not run says nothing about the server.
+            if gap > NORMAL_GAP && gap <= listening_for {
+                self.delays.record(server, Span(gap.0 - NORMAL_GAP.0));
+            }
+        }
+        let mut listening = self.listening.lock().ignore_poison();
         if now.since(listening.until) > LISTENING_GAP_MAX {
             listening.since = now;
         }
@@ -235,7 +255,8 @@ impl Monitor {
         // A server that was silent before a takeover has no more time than after any missed heartbeat.
         let used_grace = if self.cluster.was_silent(name) { START_GRACE.0 - liveness::HEARTBEAT_TIMEOUT.0 } else { 0 };
         let started = Timestamp(watch.started.0.saturating_sub(used_grace));
-        let input = Signals { now, started, last_beat: signs.beat, last_probe: signs.probe, last_answer, current };
+        let delay = self.heartbeats.delays.recent(name);
+        let input = Signals { now, started, last_beat: signs.beat, last_probe: signs.probe, last_answer, current, delay };
         let (listening_for, servers) = (self.heartbeats.listening_for(now), state.servers.len());
         let settled_for = now.since(self.heartbeats.listening.lock().ignore_poison().last_busy);
         if !signs.probing && liveness::is_probe_due(input) && !liveness::can_probe_wait(input, settled_for, servers) {

@@ -42,6 +42,8 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 const COUNTER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The timeout for a configuration check, and for probes.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
+/// The subcommands of a control script that show whether its program works. They do not queue behind the program's clients.
+const PROBES: [&str; 5] = ["status", "standby", "last_commit", "is_complete", "test_commit"];
 /// The exit code with which a script rejects a configuration (`EX_CONFIG` of sysexits.h).
 pub(crate) const EXIT_BAD_CONFIG: i32 = 78;
 
@@ -81,7 +83,8 @@ impl ManagedServices {
         let state = self.cluster.state();
         let at = placement(&state, container)?;
         let command = request_chain::control_command(arguments);
-        let request = ExecRequest { container: None, stdin: true, ..ExecRequest::new(container.clone(), command) };
+        let urgent = arguments.first().is_some_and(|verb| PROBES.contains(verb));
+        let request = ExecRequest { container: None, stdin: true, urgent, ..ExecRequest::new(container.clone(), command) };
         self.agents.of(&state, &at.server)?.upgrade(&format!("{}/{}/exec", path::INSTANCES, at.id), &request).await
     }
 

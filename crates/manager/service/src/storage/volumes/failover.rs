@@ -19,7 +19,7 @@ use api::{
     volume::{
         Departure, Volume,
         agent_request::Epochs,
-        lease::{TakeoverTimer, with_margin},
+        lease::{Grant, Grants, TakeoverTimer, with_margin},
         request::FailOver,
     },
 };
@@ -43,23 +43,29 @@ impl Volumes {
     /// Returns the time until which the server that holds a volume may be writing to it. If `renews` is set, extends the lease
     /// first.
     pub fn lease(&self, volume: &Volume, renews: bool) -> TakeoverTimer {
+        self.update_lease(volume, renews.then_some(Grant::Normal(volume.epoch)))
+    }
+
+    fn update_lease(&self, volume: &Volume, grant: Option<Grant>) -> TakeoverTimer {
         let (now, length) = (clock::now().0, volume.replication.map(|replication| replication.lease).unwrap_or_default());
+        let inherited = self.agents.extensions.inherited_wait(length).map_or(0, |left| now + left.0);
         self.tracker.with_entry(&volume.name, |tracked| {
             tracked.lease.take_if(|(epoch, _)| *epoch < volume.epoch);
             let (_, wait) = tracked.lease.get_or_insert((volume.epoch, TakeoverTimer::new(now, length)));
-            if renews {
-                wait.extend(now, length);
+            if let Some(grant) = grant {
+                wait.extend(now, grant.length(length));
             }
-            *wait
+            TakeoverTimer { until: wait.until.max(inherited) }
         })
     }
 
     /// Renews the requested leases of the volumes that the calling server still holds at the given epoch, and returns those that
-    /// were renewed.
-    pub async fn renew(&self, actor: &Actor, mut requested: Epochs) -> Result<Epochs> {
+    /// were renewed. A lease gets as much of the `extension` as leaves the volume able to fail over.
+    pub async fn renew(&self, actor: &Actor, mut requested: Epochs, extension: Span) -> Result<Grants> {
         let Caller::Server(server) = &actor.caller else { return Err(Error::not_allowed("only an agent may make this request")) };
         for _ in 0..MAX_ATTEMPTS {
-            let cached = self.cluster.cached();
+            let (cached, mut granted) = (self.cluster.cached(), Grants::new());
+            let extension = self.agents.extensions.allow(&cached, extension);
             requested.retain(|name, epoch| {
                 let held = cached
                     .state
@@ -67,9 +73,11 @@ impl Volumes {
                     .get(name)
                     .filter(|volume| volume.holder.as_ref() == Some(server) && volume.epoch == *epoch);
                 let is_disputed = conflicts::find(&cached.state, ConflictSubject::Volume, name).is_some();
-                held.filter(|volume| volume.replication.is_some() && !is_disputed)
-                    .map(|volume| self.lease(volume, true))
-                    .is_some()
+                let Some(volume) = held.filter(|volume| volume.replication.is_some() && !is_disputed) else { return false };
+                let grant = Grant::new(*epoch, extension.min(max_extension(volume)));
+                self.update_lease(volume, Some(grant));
+                granted.insert(name.clone(), grant);
+                true
             });
             let records = requested.keys().map(|name| volume_key(name)).collect();
             let renewal = Write::Put { key: store_key::for_name(store_key::RENEWALS, server), value: encode(&clock::now())? };
@@ -77,7 +85,7 @@ impl Volumes {
                 Err(error) if error.kind == Kind::Conflict => {
                     self.cluster.cache().wait_for_revision(cached.state.revision + 1).await
                 }
-                outcome => return outcome.map(|()| requested),
+                outcome => return outcome.map(|()| granted),
             }
         }
         Err(Error::conflict("the volumes kept changing while their leases were renewed"))
@@ -152,6 +160,12 @@ impl Volumes {
         }
         Some(end)
     }
+}
+
+/// Returns the longest extension of a volume's lease after which its newest copy could still take over.
+fn max_extension(volume: &Volume) -> Span {
+    let newest = volume.copies.values().flatten().max().map_or(Span(0), |taken| clock::now().since(*taken));
+    volume.replication.map(|replication| replication.max_extension(newest)).unwrap_or_default()
 }
 
 /// Returns the server that holds a group of volumes, and their records. Fails unless all are replicated, because a pod must never

@@ -134,13 +134,19 @@ async fn only_the_leader_renews_a_lease_and_only_for_the_current_holder() {
     manager.put(&Volume { replication, ..on_s1() }).await;
     let (holder, other) = (Actor::admin(Caller::Server(name("s1"))), Actor::admin(Caller::Server(name("s2"))));
     let at = |epoch| Epochs::from([("data".to_owned(), epoch)]);
-    assert_eq!(manager.volumes.renew(&holder, at(1)).await.unwrap(), at(1));
+    assert_eq!(
+        manager.volumes.renew(&holder, at(1), Span(0)).await.unwrap(),
+        [("data".to_owned(), api::volume::lease::Grant::Normal(1))].into()
+    );
     assert!(manager.cluster.get(&store_key::for_name(store_key::RENEWALS, &name("s1"))).await.unwrap().is_some());
-    assert!(manager.volumes.renew(&holder, at(0)).await.unwrap().is_empty());
-    assert!(manager.volumes.renew(&other, at(1)).await.unwrap().is_empty());
-    assert_eq!(manager.volumes.renew(&Actor::ROOT, at(1)).await.unwrap_err().message, "only an agent may make this request");
+    assert!(manager.volumes.renew(&holder, at(0), Span(0)).await.unwrap().is_empty());
+    assert!(manager.volumes.renew(&other, at(1), Span(0)).await.unwrap().is_empty());
+    assert_eq!(
+        manager.volumes.renew(&Actor::ROOT, at(1), Span(0)).await.unwrap_err().message,
+        "only an agent may make this request"
+    );
     let _successor = Manager::open(store).await;
-    assert_eq!(manager.volumes.renew(&holder, at(1)).await.unwrap_err().kind, Kind::Unreachable);
+    assert_eq!(manager.volumes.renew(&holder, at(1), Span(0)).await.unwrap_err().kind, Kind::Unreachable);
 }
 
 #[tokio::test]

@@ -117,6 +117,7 @@ fn command(words: &[&str]) -> ExecRequest {
         detached: false,
         privileged: false,
         outlives_client: false,
+        urgent: false,
     }
 }
 

@@ -3,6 +3,7 @@
 //!
 //! `ROOST_FAULTS=text` runs only the faults whose names contain the text.
 
+mod busy;
 mod failover;
 mod failover_clients;
 mod faults;

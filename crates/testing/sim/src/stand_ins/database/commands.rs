@@ -21,6 +21,9 @@ pub fn dump_of(rows: &[impl AsRef<str>]) -> String {
 impl Instance {
     /// Runs a subcommand. An error makes it exit with 1.
     pub(super) async fn run(&self, arguments: &[&str], input: &str, output: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
+        if self.volume.join(super::BUSY_FILE).exists() && matches!(arguments, ["standby" | "test_commit", ..]) {
+            return std::future::pending().await;
+        }
         match arguments {
             ["ready"] => self.open(),
             ["apply"] if self.role() == "upgrade" => Ok(()),
@@ -38,7 +41,7 @@ impl Instance {
             ["test_commit"] if self.volume.join(super::READ_ONLY_FILE).exists() => output.write_all(br#""read_only""#).await,
             ["test_commit"] => output.write_all(br#""committed""#).await,
             ["catch_up"] => self.catch_up(),
-            ["standby" | "position" | "has_position" | "is_complete" | "take_over", ..] => {
+            ["standby" | "last_commit" | "position" | "has_position" | "is_complete" | "take_over", ..] => {
                 output.write_all(self.run_failover(arguments)?.as_bytes()).await
             }
             ["is_level"] => self.check_level(input),

@@ -90,6 +90,7 @@ impl Instance {
                 is_complete().and_then(|()| self.catch_up())?;
                 require(Some(self.data()?.position) >= number(position), "the replica is behind")?;
             }
+            ["last_commit"] => return self.catch_up().and_then(|()| Ok(self.data()?.position.to_string())),
             ["take_over"] => is_complete().and_then(|()| self.catch_up())?,
             _ => is_complete()?,
         }

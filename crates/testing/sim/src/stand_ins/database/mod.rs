@@ -36,6 +36,8 @@ const POSITION_FILE: &str = "changes.state";
 const DISCONNECTED_FILE: &str = "disconnected";
 /// The file in the volume that makes a primary fail the test of a commit.
 const READ_ONLY_FILE: &str = "read-only";
+/// The file in the volume that keeps a primary from answering probes, while its clients still commit.
+const BUSY_FILE: &str = "busy";
 /// The file that shows that a session has locked the table.
 const LOCKED_FILE: &str = "locked";
 /// The file in the volume with the term of the replica that the data belongs to.
@@ -145,6 +147,11 @@ impl Instance {
     /// Makes every dump wait for ever, as a session that has locked a table does.
     pub fn lock_table(&self) -> io::Result<()> {
         fs::write(self.volume.join(LOCKED_FILE), "")
+    }
+
+    /// Makes a primary answer no probe from now on. Its clients can still commit.
+    pub fn ignore_probes(&self) -> io::Result<()> {
+        fs::write(self.volume.join(BUSY_FILE), "")
     }
 
     /// Makes a primary report that it is read-only, or ends that.

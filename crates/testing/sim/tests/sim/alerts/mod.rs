@@ -2,6 +2,7 @@
 
 mod conditions;
 mod incidents;
+mod overload;
 mod paths;
 mod problems;
 mod quiet;

@@ -1,6 +1,7 @@
 //! Tests that kill the manager during the operations on backups and databases, and then look at the data.
 
 mod backups;
+mod busy_primaries;
 mod changes;
 mod dumps;
 mod failover;

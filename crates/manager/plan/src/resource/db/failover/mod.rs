@@ -6,7 +6,7 @@
 mod steps;
 
 pub(crate) use steps::successor;
-pub use steps::{Cause, Observation, Step, check_switch, has_ready_replica, next_step};
+pub use steps::{Cause, Observation, SilentFailovers, Step, check_switch, has_ready_replica, next_step};
 
 use super::{replica_name, upgrade};
 use crate::{network::published_ports::ports_taken, storage::conflicts, workload::PortScope};
@@ -143,7 +143,7 @@ fn replica_servers(state: &ClusterState, name: &Name, db: &Db) -> Vec<Name> {
         let usage = &state.reports.get(server)?.usage;
         let is_able =
             !lacks_leases(state, server) && ports_taken(state, &db.publish, name, PortScope::On(Some(server))).is_empty();
-        let is_open = *server != db.server && spec.is_schedulable() && is_working(state, server) && is_able;
+        let is_open = *server != db.server && spec.takes_workloads() && is_working(state, server) && is_able;
         let is_only_manager = has_one_manager && spec.manager;
         is_open.then(|| (Reverse((usage.volumes.contains(&volume), !is_only_manager, !spec.worker, usage.disk_free)), server))
     });

@@ -1,10 +1,14 @@
 //! Chooses the next step for a database with automatic fail-over.
 
 use super::{automatic, is_disputed, is_synchronous, is_working, replica_servers};
-use crate::resource::db::{current_report, is_ready, replica_name, upgrade::awaits_switch};
+use crate::{
+    diagnosis::overload,
+    resource::db::{current_report, is_ready, replica_name, upgrade::awaits_switch},
+};
 use api::{
     ClusterState, Error, Name, Result, Span,
     cluster::server::Liveness,
+    failure_detection::{self, MAX_TIMEOUT},
     primitives::name::database_volume,
     report::Phase,
     resource::{
@@ -17,6 +21,11 @@ use api::{
 const DETACH_AFTER: Span = Span::seconds(3);
 /// How long a primary may fail to answer although its server renews the lease. It covers a restart.
 const SILENCE_MAX: Span = Span::seconds(15);
+/// How long a primary whose disk fails its test must have completed no commit. A disk that is merely slow fails that test too.
+const COMMIT_GAP: Span = Span::seconds(3);
+/// The pause after a fail-over from a silent primary before the next such one. It doubles with each in a row, up to [`PAUSE_MAX`].
+const FIRST_PAUSE: Span = Span::seconds(60);
+const PAUSE_MAX: Span = Span::seconds(16 * 60);
 /// How long a replica may be missing or broken before it is replaced. It covers the reboot of a server.
 const REPLACE_AFTER: Span = Span::seconds(300);
 /// Like [`REPLACE_AFTER`], for the strict mode, in which writes wait meanwhile.
@@ -35,6 +44,29 @@ pub struct Observation {
     pub stalled: Option<Span>,
     /// How long the instance has had no replica on a working server.
     pub alone: Option<Span>,
+    /// How long the replica has got no new commit from a primary that is silent or has a failing disk.
+    pub without_commit: Option<Span>,
+    /// The longest recent delay of the two containers, their servers and the leader.
+    pub delay: Span,
+    pub failovers: Option<SilentFailovers>,
+}
+
+/// The fail-overs from a silent primary that this leader has started.
+#[derive(Clone, Copy, Debug)]
+pub struct SilentFailovers {
+    pub count: u32,
+    pub since_last: Span,
+}
+
+impl SilentFailovers {
+    /// Returns the number that still counts. A primary that has lasted for twice the longest pause ends the series.
+    pub const fn in_a_row(self) -> u32 {
+        if self.since_last.0 < 2 * PAUSE_MAX.0 { self.count } else { 0 }
+    }
+
+    fn is_too_soon(self) -> bool {
+        self.since_last < Span(FIRST_PAUSE.0.saturating_mul(2_u64.saturating_pow(self.count.saturating_sub(1)))).min(PAUSE_MAX)
+    }
 }
 
 /// Why a replica takes over.
@@ -92,6 +124,17 @@ impl Observation {
     }
 }
 
+/// Whether a primary has shown no sign of life for so long that it is dead, and whether its replica would do better.
+fn is_worth_replacing(state: &ClusterState, name: &Name, db: &Db, seen: &Observation) -> bool {
+    let is_overloaded = overload::may_be_slow(state, name, &db.server);
+    let limit = if is_overloaded { MAX_TIMEOUT } else { failure_detection::timeout(SILENCE_MAX, seen.delay) };
+    let is_dead = has_lasted(seen.silent, limit) && seen.without_commit.is_none_or(|time| time >= limit);
+    // The replica has the same limits, and would get the same clients.
+    let would_be_overloaded = overload::on_server(state, name, &db.server).is_some_and(overload::is_at_own_limit)
+        || is_overloaded && db.replica.as_ref().is_some_and(|server| overload::of_server(state, server).is_some());
+    is_dead && !would_be_overloaded && !seen.failovers.is_some_and(SilentFailovers::is_too_soon)
+}
+
 fn has_lasted(time: Option<Span>, limit: Span) -> bool {
     time.is_some_and(|time| time >= limit)
 }
@@ -114,7 +157,10 @@ pub fn next_step(state: &ClusterState, name: &Name, db: &Db, seen: &Observation)
     if is_replica_away && db.failover != Failover::Strict {
         return (standby != StandbyState::Detached).then_some(Step::Detach);
     }
-    let is_gone = has_lasted(seen.unlinked, DETACH_AFTER) || seen.unlinked.is_some() && seen.alone.is_some();
+    // A server whose agent is away may only be stalled. Its replica must stay synchronous if it can, or it could not take over.
+    let may_be_stalled = db.replica.as_ref().is_some_and(|server| state.liveness(server) == Liveness::AgentAway);
+    let is_gone = has_lasted(seen.unlinked, failure_detection::timeout(DETACH_AFTER, seen.delay))
+        || seen.unlinked.is_some() && seen.alone.is_some() && !may_be_stalled;
     let is_linked = seen.unlinked.is_none() && has_ready_replica(state, name, db);
     match standby {
         // The strict mode still waits. But the engines acknowledge a commit whose wait is cancelled, so its replica may lack commits too.
@@ -132,10 +178,11 @@ pub fn next_step(state: &ClusterState, name: &Name, db: &Db, seen: &Observation)
 fn cause(state: &ClusterState, name: &Name, db: &Db, seen: &Observation) -> Option<Cause> {
     let is_draining = state.servers.get(&db.server).is_some_and(|spec| spec.draining);
     let has_target = db.replica.as_ref().and_then(|server| state.servers.get(server)).is_some_and(|spec| spec.is_schedulable());
+    let is_committing = seen.without_commit.is_some_and(|time| time < failure_detection::timeout(COMMIT_GAP, seen.delay));
     let causes = [
         (seen.has_lease_ended, Cause::LeaseEnded),
-        (state.disk_problem(&db.server).is_some(), Cause::FailingDisk),
-        (has_lasted(seen.silent, SILENCE_MAX), Cause::Silence),
+        (state.disk_problem(&db.server).is_some() && !is_committing, Cause::FailingDisk),
+        (is_worth_replacing(state, name, db, seen), Cause::Silence),
         (current_report(state, name).is_some_and(|report| report.phase == Phase::Stopping), Cause::Shutdown),
         (is_draining && has_target, Cause::Drain),
         (awaits_switch(db), Cause::Upgrade),

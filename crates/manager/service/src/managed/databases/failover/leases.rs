@@ -7,7 +7,10 @@ use api::{
     cluster::{server::Liveness, store_key},
     primitives::name::database_volume,
     resource::{self, Db},
-    volume::{agent_request::Epochs, lease::TakeoverTimer},
+    volume::{
+        agent_request::Epochs,
+        lease::{self, Grant, Grants, TakeoverTimer},
+    },
 };
 use base::sync::IgnorePoison as _;
 use cluster::{Write, clock, codec::encode};
@@ -34,17 +37,17 @@ impl Leases {
         work(timer, now)
     }
 
-    /// Returns how long the primary may still run under a lease from the manager.
-    pub(super) fn remaining(&self, name: &Name, db: &Db) -> Option<Span> {
-        self.with_timer(name, db, |timer, now| timer.remaining(now))
-    }
-
-    pub(super) fn extend(&self, name: &Name, db: &Db) {
-        self.with_timer(name, db, |timer, now| timer.extend(now, LEASE));
+    pub(super) fn extend(&self, name: &Name, db: &Db, length: Span) {
+        self.with_timer(name, db, |timer, now| timer.extend(now, length));
     }
 }
 
 impl Databases {
+    /// Returns how long the primary may still run under a lease from this manager or an earlier leader.
+    pub(super) fn remaining_lease(&self, name: &Name, db: &Db) -> Option<Span> {
+        self.leases.with_timer(name, db, |timer, now| timer.remaining(now)).max(self.agents.extensions.inherited_wait(LEASE))
+    }
+
     /// Forgets the lease of an instance that no longer has automatic fail-over.
     pub fn forget_lease(&self, name: &Name) {
         self.leases.0.lock().ignore_poison().remove(name);
@@ -53,22 +56,24 @@ impl Databases {
     /// Refuses to replace a primary on a lost server that may still run under its lease.
     pub(in crate::managed::databases) fn require_lease_ended(&self, state: &ClusterState, name: &Name) -> Result<()> {
         let db = stored_db(state, name).filter(|db| db.failover.is_automatic() && state.liveness(&db.server) == Liveness::Lost);
-        let Some(left) = db.and_then(|db| self.leases.remaining(name, db)) else { return Ok(()) };
+        let Some(left) = db.and_then(|db| self.remaining_lease(name, db)) else { return Ok(()) };
         Err(Error::conflict(format!("the primary of {name} may still be writing: its lease runs for {left} more"))
             .hint("repeat the command"))
     }
 
     /// Renews those of the requested leases that belong to primaries on the calling server, and returns them.
-    pub async fn renew_leases(&self, actor: &Actor, requested: &Epochs) -> Result<Epochs> {
+    pub async fn renew_leases(&self, actor: &Actor, requested: &Epochs, extension: Span) -> Result<Grants> {
         let Caller::Server(server) = &actor.caller else { return Err(Error::not_allowed("only an agent may make this request")) };
         for _ in 0..MAX_ATTEMPTS {
-            let (cached, mut granted, mut guards) = (self.cluster.cached(), Epochs::new(), Vec::new());
+            let (cached, mut granted, mut guards) = (self.cluster.cached(), Grants::new(), Vec::new());
+            let extension = lease::limit_extension(LEASE, self.agents.extensions.allow(&cached, extension));
             for (record, db) in db_failover::automatic(&cached.state) {
                 let volume = database_volume(&record.name);
                 if let Some(epoch) = requested.get(&volume).filter(|epoch| db_failover::may_renew(db, server, **epoch)) {
-                    self.leases.extend(&record.name, db);
+                    let grant = Grant::new(*epoch, extension);
+                    self.leases.extend(&record.name, db, grant.length(LEASE));
                     guards.push(store_key::for_resource(resource::Kind::Db, &record.name));
-                    granted.insert(volume, *epoch);
+                    granted.insert(volume, grant);
                 }
             }
             if granted.is_empty() {

@@ -5,8 +5,10 @@
 mod leases;
 mod planned;
 mod takeover;
+mod watch;
 
 pub(super) use leases::Leases;
+pub use watch::Watch;
 
 use super::{Databases, db_ref, promotion::replica_name};
 use crate::state::records;
@@ -14,52 +16,37 @@ use admit::Actor;
 use api::{
     ClusterState, Error, Name, Result, Span,
     cluster::{event::EventReason, server::Liveness},
-    path,
+    failure_detection, path,
     primitives::name::database_volume,
     resource::{Db, Kind, Record, db::StandbyState},
     volume::database_lease::{RetireData, SettledLease},
 };
+use base::env::timer;
 use cluster::{Transaction, clock};
-use plan::db_failover::{self, Observation, Step};
+use plan::{
+    db_failover::{self, Cause, LEASE, Observation, Step},
+    diagnosis::overload,
+};
 use serde::{Serialize, de::DeserializeOwned};
 use std::time::Duration;
 use tokio::{
     io,
-    time::{Instant, timeout},
+    time::{sleep, timeout},
 };
+use watch::Since;
 
 /// The actor of the steps that the manager takes by itself.
 static SYSTEM: Actor = Actor::system("databases");
-/// The timeout for a probe of a container or an agent.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
-/// The timeout for a primary's log position, which may follow a checkpoint, and for the replica to reach it.
-const POSITION_TIMEOUT: Duration = Duration::from_secs(10);
+/// The timeout for a probe of a primary or an agent without recent delays.
+const PROBE_TIMEOUT: Span = Span::seconds(3);
+/// The longest timeout for a subcommand of the script. A primary's log position may follow a checkpoint.
+const SCRIPT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time between two probes of a primary whose replica is synchronous and linked. Each probe starts a client of the engine.
 const CALM_INTERVAL: Duration = Duration::from_secs(2);
 /// The time between two probes of any other primary.
 const ALERT_INTERVAL: Duration = Duration::from_millis(500);
 /// The time between two attempts to move a replica's earlier data to the trash.
 const RETIRE_INTERVAL: Duration = Duration::from_secs(30);
-
-/// Since when each condition of an [`Observation`] has held, and what became of the data that the replica has set aside.
-#[derive(Default)]
-pub struct Watch {
-    /// The placement times of the primary and the replica that the conditions are about.
-    subject: [u64; 2],
-    silent: Option<Instant>,
-    unlinked: Option<Instant>,
-    stalled: Option<Instant>,
-    alone: Option<Instant>,
-    is_retired: bool,
-    retire_failed: Option<Instant>,
-}
-
-/// Records whether a condition holds, and returns for how long it has.
-fn track(since: &mut Option<Instant>, holds: bool) -> Option<Span> {
-    let now = base::env::timer();
-    *since = holds.then(|| since.unwrap_or(now));
-    since.map(|since| Span(u64::try_from((now - since).as_millis()).unwrap_or(u64::MAX)))
-}
 
 /// Stages the first of these specs whose containers are admitted, as the next version of a record that has not changed.
 fn stage_first(txn: &mut Transaction, seen: &Record, specs: impl FnOnce(&ClusterState, &Record) -> Vec<Db>) -> Result<Db> {
@@ -107,45 +94,89 @@ impl Databases {
     pub async fn supervise(&self, name: &Name, watch: &mut Watch) -> Result<Option<Duration>> {
         let state = self.cluster.state();
         let Some((record, db)) = db_failover::automatic(&state).find(|(record, _)| record.name == *name) else { return Ok(None) };
-        let subject = [db.history.primary.0, db.history.replica.0];
-        if watch.subject != subject || db.stopped {
-            *watch = Watch { subject, ..Watch::default() };
-        }
+        watch.begin([db.history.primary.0, db.history.replica.0], db.stopped);
         if db.standby().state == StandbyState::TakingOver {
             return self.resume_if_abandoned(record).await.map(|()| Some(ALERT_INTERVAL));
         }
-        let answer = self.probe(&state, record, db).await;
-        let (is_linked, state) = (answer.as_deref().map(|answer| answer == "linked"), self.cluster.state());
-        let is_stalled = answer.as_deref() == Some("unlinked") && db_failover::has_ready_replica(&state, name, db);
-        if Observation::is_frozen(&state, name) {
-            watch.silent = None;
-        }
-        let seen = Observation {
-            has_lease_ended: self.leases.remaining(name, db).is_none(),
-            silent: track(&mut watch.silent, is_linked.is_none()),
-            unlinked: track(&mut watch.unlinked, is_linked == Some(false)),
-            stalled: track(&mut watch.stalled, is_stalled),
-            alone: track(&mut watch.alone, Observation::is_alone(&state, name, db)),
-        };
-        if let Some(step) = db_failover::next_step(&state, name, db, &seen) {
+        let (seen, is_linked) = self.observe(record, db, watch).await;
+        if let Some(step) = db_failover::next_step(&self.cluster.state(), name, db, &seen) {
+            let is_for_silence = step == Step::TakeOver(Cause::Silence);
             self.take_step(record, db, step).await?;
+            if is_for_silence {
+                watch.count_failover();
+            }
         }
-        if is_linked == Some(true) {
+        if is_linked {
             self.retire_old_data(name, watch).await;
         }
-        let is_calm = db.stopped || is_linked == Some(true) && db.standby().state == StandbyState::Synchronous;
+        let is_calm = db.stopped || is_linked && db.standby().state == StandbyState::Synchronous;
         let pause = if is_calm { CALM_INTERVAL } else { ALERT_INTERVAL };
-        Ok(Some(self.leases.remaining(name, db).map_or(pause, |left| pause.min(left.duration()))))
+        let pause = self.remaining_lease(name, db).map_or(pause, |left| pause.min(left.duration()));
+        watch.due = Some(timer() + pause);
+        Ok(Some(pause))
+    }
+
+    /// Probes the primary. Returns what is known of the instance, and whether a replica acknowledges its commits.
+    async fn observe(&self, record: &Record, db: &Db, watch: &mut Watch) -> (Observation, bool) {
+        let (name, began) = (&record.name, timer());
+        let answer = self.probe(record, db, watch.delay()).await;
+        let (is_linked, state) = (answer.as_deref().map(|answer| answer == "linked"), self.cluster.state());
+        if let Some(is_linked) = is_linked {
+            watch.record_answer(began.elapsed(), is_linked && db.standby().state == StandbyState::Synchronous);
+        }
+        let is_in_doubt = answer.is_none() || state.disk_problem(&db.server).is_some();
+        let commit = if is_in_doubt { self.last_commit(&state, name, db).await } else { None };
+        let is_stalled = answer.as_deref() == Some("unlinked") && db_failover::has_ready_replica(&state, name, db);
+        let (now, servers) = (timer(), std::iter::once(&db.server).chain(&db.replica));
+        let is_silent = answer.is_none();
+        if Observation::is_frozen(&state, name) {
+            watch.silent = Since::default();
+        }
+        let seen = Observation {
+            has_lease_ended: self.remaining_lease(name, db).is_none(),
+            silent: watch.silent.track(is_silent, now.min(began + PROBE_TIMEOUT.duration())),
+            unlinked: watch.unlinked.track(is_linked == Some(false), now),
+            stalled: watch.stalled.track(is_stalled, now),
+            alone: watch.alone.track(Observation::is_alone(&state, name, db), now),
+            without_commit: watch.track_commit(commit),
+            delay: servers.map(|server| self.agents.delays.recent(server)).fold(watch.delay(), Span::max),
+            failovers: watch.failovers(),
+        };
+        (seen, is_linked == Some(true))
     }
 
     /// Tells the primary the current round, and returns `linked` if a replica acknowledges its commits, `behind` if one is catching
     /// up, or else `unlinked`. Returns `None` if the primary does not answer.
-    async fn probe(&self, state: &ClusterState, record: &Record, db: &Db) -> Option<String> {
+    async fn probe(&self, record: &Record, db: &Db, delay: Span) -> Option<String> {
+        let (name, state) = (&record.name, self.cluster.state());
         if db.stopped || state.liveness(&db.server) != Liveness::Alive {
             return None;
         }
+        let limit = failure_detection::timeout(PROBE_TIMEOUT, delay.max(self.agents.delays.recent(&db.server))).duration();
+        let limit = if overload::may_be_slow(&state, name, &db.server) { SCRIPT_TIMEOUT } else { limit.min(SCRIPT_TIMEOUT) };
+        let lease_ends = async {
+            sleep(PROBE_TIMEOUT.duration()).await;
+            while let Some(left) = self.remaining_lease(name, db) {
+                sleep(left.duration()).await;
+            }
+        };
         let round = record.changed.0.to_string();
-        self.ask(&record.name, &["standby", &round, programs::database::commit_mode(db)], PROBE_TIMEOUT).await.ok()
+        let arguments = ["standby", &round, programs::database::commit_mode(db)];
+        tokio::select! {
+            biased;
+            answer = self.ask(name, &arguments, limit) => answer.ok(),
+            () = lease_ends => None,
+        }
+    }
+
+    /// Asks the replica for the last commit that it has got. That shows whether the primary works, without waiting for it.
+    async fn last_commit(&self, state: &ClusterState, name: &Name, db: &Db) -> Option<String> {
+        let may_work = !db.stopped && state.liveness(&db.server) == Liveness::Alive && self.remaining_lease(name, db).is_some();
+        if !may_work || !db_failover::has_ready_replica(state, name, db) {
+            return None;
+        }
+        let named = self.ask(&replica_name(name).ok()?, &["last_commit"], SCRIPT_TIMEOUT).await;
+        named.ok().filter(|commit| !commit.is_empty())
     }
 
     async fn take_step(&self, record: &Record, db: &Db, step: Step) -> Result<()> {
@@ -190,13 +221,13 @@ impl Databases {
         self.check_position(name, &["position", &record.changed.0.to_string()]).await?;
         self.settle(&db.server, record).await?;
         // Until the primary's agent knew of this replica, it may have renewed the lease by itself.
-        self.leases.extend(name, db);
+        self.leases.extend(name, db, LEASE);
         self.store_state(record, StandbyState::Synchronous).await
     }
 
     /// Moves the data that a synchronous replica has set aside to the trash. Each leader tries that until it succeeds.
     async fn retire_old_data(&self, name: &Name, watch: &mut Watch) {
-        if watch.is_retired || watch.retire_failed.is_some_and(|at| base::env::timer() - at < RETIRE_INTERVAL) {
+        if watch.is_retired || watch.retire_failed.is_some_and(|at| timer() - at < RETIRE_INTERVAL) {
             return;
         }
         let state = self.cluster.state();
@@ -207,19 +238,19 @@ impl Databases {
             Ok(()) => watch.is_retired = true,
             Err(error) => {
                 tracing::warn!(%error, %name, "the earlier data of a database's replica is not moved to the trash yet");
-                watch.retire_failed = Some(base::env::timer());
+                watch.retire_failed = Some(timer());
             }
         }
     }
 
     /// Fails unless the replica reaches the position that the primary prints for these arguments.
     async fn check_position(&self, name: &Name, arguments: &[&str]) -> Result<()> {
-        let position = self.ask(name, arguments, POSITION_TIMEOUT).await?;
+        let position = self.ask(name, arguments, SCRIPT_TIMEOUT).await?;
         // The position becomes part of a statement in the replica.
         if position.is_empty() || !position.bytes().all(|byte| byte.is_ascii_hexdigit() || b"/,-".contains(&byte)) {
             return Err(Error::failed(format!("{name} has named no position in its log")));
         }
-        self.ask(&replica_name(name)?, &["has_position", &position], POSITION_TIMEOUT).await.map(drop)
+        self.ask(&replica_name(name)?, &["has_position", &position], SCRIPT_TIMEOUT).await.map(drop)
     }
 
     /// Has a server flush its assignment. Fails unless that is of this version of the instance's record.
@@ -238,7 +269,8 @@ impl Databases {
     async fn call_agent<T: DeserializeOwned>(&self, server: &Name, verb: &str, order: &(impl Serialize + Sync)) -> Result<T> {
         let (agent, url) = (self.agents.of(&self.cluster.state(), server)?, format!("{}:{verb}", path::VOLUMES));
         let late = |_| Error::unreachable(format!("server {server} does not answer"));
-        timeout(PROBE_TIMEOUT, agent.post(&url, order)).await.map_err(late)?
+        let limit = failure_detection::timeout(PROBE_TIMEOUT, self.agents.delays.recent(server));
+        timeout(limit.duration(), agent.post(&url, order)).await.map_err(late)?
     }
 
     /// Runs a subcommand of a container's script, and returns its output. Fails unless it succeeds in time.

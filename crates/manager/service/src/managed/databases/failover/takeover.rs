@@ -1,6 +1,6 @@
 //! The step of a promotion in which a synchronous replica takes over, after a failure or for a planned switch.
 
-use super::{PROBE_TIMEOUT, SYSTEM, first_admitted, stage_first, stage_state};
+use super::{SCRIPT_TIMEOUT, SYSTEM, first_admitted, stage_first, stage_state};
 use crate::{
     managed::databases::{
         Databases, db_ref, find_db,
@@ -22,8 +22,9 @@ use plan::db_failover::{self, Cause};
 use std::{sync::Arc, time::Duration};
 use tokio::time::{sleep, timeout};
 
-/// How long the primary stays stopped while the replica's server does not confirm the fence. It is several leases.
-const FENCE_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long the primary stays stopped while the replica's server does not confirm the fence. It is several leases, and
+/// counts from the end of the running one.
+const FENCE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The time between two checks of the fence.
 const FENCE_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a switch waits for the comparison that saves the former primary a fresh copy.
@@ -76,7 +77,7 @@ impl Databases {
             return Err(Error::conflict(format!("the primary of {name} has its lease from {to}")));
         }
         let incomplete = |_| Error::conflict(format!("the replica of {name} has not caught up since it last started"));
-        self.ask(&replica_name(name)?, &["is_complete"], PROBE_TIMEOUT).await.map_err(incomplete)?;
+        self.ask(&replica_name(name)?, &["is_complete"], SCRIPT_TIMEOUT).await.map_err(incomplete)?;
         let action = format!("switch {name} from {} to its replica on {to}", db.server);
         let started = self.cluster.transact(actor, dry_run, |txn| {
             db_failover::check_switch(&txn.state(), name, db)?;
@@ -119,7 +120,8 @@ impl Databases {
         }
         ctx.progress(OperationProgress::message("waiting until the primary has stopped"));
         let late = |_| Error::unreachable(format!("server {to} does not confirm the switch, so the primary of {name} stays"));
-        let has_stopped = timeout(FENCE_TIMEOUT, self.wait_for_fence(&name, &to)).await.map_err(late)??;
+        let running = self.remaining_lease(&name, find_db(&self.cluster.state(), &name)?).unwrap_or_default();
+        let has_stopped = timeout(running.duration() + FENCE_TIMEOUT, self.wait_for_fence(&name, &to)).await.map_err(late)??;
         self.ask(&replica_name(&name)?, &["take_over"], CHECK_TIMEOUT).await?;
         let is_level =
             has_stopped && timeout(COMPARE_TIMEOUT, self.compare_stopped(&name)).await.is_ok_and(|level| level.is_ok());
@@ -147,7 +149,7 @@ impl Databases {
             let state = self.cluster.state();
             let (record, db) = taking_over(&state, name)?;
             if let Ok(replica) = self.settle(to, &record).await {
-                if self.leases.remaining(name, &db).is_none() && replica.promised.0 == 0 {
+                if self.remaining_lease(name, &db).is_none() && replica.promised.0 == 0 {
                     return Ok(false);
                 }
                 let is_alive = state.liveness(&db.server) == Liveness::Alive;

@@ -4,6 +4,7 @@
 //! `ROOST_SOAK_EVENTS=reboot,power` selects the events whose names start with one of the words.
 
 mod events;
+mod overload;
 mod shop;
 mod verdict;
 mod visitor;
