@@ -98,7 +98,7 @@ pub struct Redundancy {
 
 /// Chooses the server for new data among the live ones. The oldest is the least likely to be removed again.
 pub fn data_server<'a>(live: impl Iterator<Item = &'a ServerSpec>) -> Result<Name> {
-    let oldest = live.filter(|server| server.is_schedulable()).min_by_key(|server| server.joined);
+    let oldest = live.filter(|server| server.takes_workloads()).min_by_key(|server| server.joined);
     oldest.map(|server| server.name.clone()).ok_or_else(|| Error::not_placed("no server is available"))
 }
 

@@ -13,6 +13,7 @@
 pub mod alerts;
 pub mod autoscale;
 pub mod backup;
+pub mod builds;
 pub mod cluster_upgrade;
 pub mod diagnosis;
 pub mod drill;

@@ -19,6 +19,8 @@ use std::{
 /// The label that marks a server as behind a firewall when set to `false`. The manager detects NAT itself, but cannot detect a
 /// firewall.
 pub const INBOUND_LABEL: &str = "roost.inbound";
+/// The label that reserves a server for builds when set to `true`.
+pub const BUILDS_LABEL: &str = "roost.builds";
 
 /// A server that has joined the cluster. The API writes this record at the join and for `server set`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -64,6 +66,16 @@ impl ServerSpec {
     /// Whether the server is neither cordoned nor draining.
     pub const fn is_schedulable(&self) -> bool {
         !self.cordoned && !self.draining
+    }
+
+    /// Whether the server gets the cluster's builds, and only those workloads that ask for it.
+    pub fn is_reserved_for_builds(&self) -> bool {
+        self.labels.get(BUILDS_LABEL).is_some_and(|value| value == "true")
+    }
+
+    /// Whether Roost may choose this server for a workload or its data, if the user has named none.
+    pub fn takes_workloads(&self) -> bool {
+        self.is_schedulable() && !self.is_reserved_for_builds()
     }
 
     /// Returns the server with or without a cordon. The end of a cordon also ends a drain.

@@ -63,6 +63,8 @@ pub enum Exclusion {
     OldAgent,
     /// Stored as a sentence, like [`Self::DiskFailing`].
     NoMemoryController,
+    /// Stored as a sentence, like [`Self::DiskFailing`].
+    ReservedForBuilds,
     NotListed,
     NoIsolation,
     Platform {
@@ -205,6 +207,7 @@ impl fmt::Display for Exclusion {
             Self::Cordoned => f.write_str("cordoned"),
             Self::OldAgent => f.write_str("older release, which would ignore some of the pod's settings"),
             Self::NoMemoryController => f.write_str("cannot limit memory, because that cgroup controller is off"),
+            Self::ReservedForBuilds => f.write_str("reserved for builds"),
             Self::NoIsolation => {
                 f.write_str("cannot isolate projects or enforce policies (older release, or no nftables for bridges)")
             }

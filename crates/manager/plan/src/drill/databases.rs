@@ -41,7 +41,7 @@ pub(super) fn without_replica(state: &ClusterState, name: &Name, db: &Db, server
     if db.failover != Failover::Strict {
         return Effect::degraded(kind, name, reason);
     }
-    let mut spare = state.servers.values().filter(|one| one.name != *server && one.is_schedulable());
+    let mut spare = state.servers.values().filter(|one| one.name != *server && one.takes_workloads());
     match spare.any(|one| state.liveness(&one.name) == Liveness::Alive) {
         true => Effect::degraded(kind, name, format!("{reason}, and writes wait until another server has a replica")),
         false => Effect::outage(kind, name, format!("{reason}, and its strict mode blocks writes without a replica"))

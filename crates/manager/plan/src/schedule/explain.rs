@@ -9,6 +9,7 @@ use super::{
 use crate::schedule::fleet::Unschedulable;
 use api::{
     Bytes, Cpu,
+    cluster::server::BUILDS_LABEL,
     plan::{Exclusion, Shortage, WaitReason, WaitReasons},
     spec::PortRange,
 };
@@ -49,7 +50,10 @@ pub(crate) fn explain(view: SchedulingContext<'_, '_>, slot: &Slot) -> Placement
         // The lines are stored, and release 0.2.0 can decode this reason only as a sentence.
         let is_new = matches!(
             count.reason,
-            Reason::Unschedulable(Unschedulable::DiskFailing) | Reason::Gpus(_) | Reason::NoMemoryController
+            Reason::Unschedulable(Unschedulable::DiskFailing)
+                | Reason::Gpus(_)
+                | Reason::NoMemoryController
+                | Reason::ReservedForBuilds
         );
         lines.push(if is_new { WaitReason::Text(line.to_string()) } else { line });
     }
@@ -92,6 +96,10 @@ fn suggest_fix(view: SchedulingContext<'_, '_>, counts: &[Rejection<'_>]) -> Str
         }
         Reason::PerServer(_) => Some((6, format!("allow more on each server with -r, or {ADD_SERVER}"))),
         Reason::Platform(unmet, _) => Some((7, unmet.remedy(&host(*count.servers.first()?).spec.name))),
+        Reason::ReservedForBuilds => {
+            let name = &host(*count.servers.first()?).spec.name;
+            Some((8, format!("let a build server take instances: roost server set {name} {BUILDS_LABEL}=false, or {ADD_SERVER}")))
+        }
         _ => None,
     };
     let first = counts.iter().filter_map(advice).min_by_key(|(order, _)| *order);
@@ -129,6 +137,7 @@ fn exclusion(view: SchedulingContext<'_, '_>, count: &Rejection<'_>) -> Exclusio
         Reason::Unschedulable(Unschedulable::Cordoned) => Exclusion::Cordoned,
         Reason::OldAgent => Exclusion::OldAgent,
         Reason::NoMemoryController => Exclusion::NoMemoryController,
+        Reason::ReservedForBuilds => Exclusion::ReservedForBuilds,
         Reason::NoIsolation => Exclusion::NoIsolation,
         Reason::NotSelected => Exclusion::NotSelected,
         Reason::Topology(why) => why.clone(),

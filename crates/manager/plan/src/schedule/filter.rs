@@ -18,6 +18,8 @@ pub(crate) enum Reason<'r> {
     Unschedulable(Unschedulable),
     /// The server is not one of those that the user allowed.
     NotListed,
+    /// The server is reserved for builds, and the instance does not ask for it.
+    ReservedForBuilds,
     /// The instance is outside the default project, and the server cannot isolate it.
     NoIsolation,
     /// The server's agent would ignore some of the template's settings.
@@ -85,6 +87,9 @@ fn check_rules<'v>(view: SchedulingContext<'v, '_>, server: usize, slot: &Slot) 
     if request.allowed.as_ref().is_some_and(|listed| !listed.contains(&server)) {
         return Err(Reason::NotListed);
     }
+    if fleet.hosts[server].spec.is_reserved_for_builds() && !may_use_build_server(view, server, slot) {
+        return Err(Reason::ReservedForBuilds);
+    }
     if request.is_extended && !fleet.hosts[server].spec.facts.features.iter().any(|own| own == EXTENDED_PODS) {
         return Err(Reason::OldAgent);
     }
@@ -124,6 +129,15 @@ fn check_rules<'v>(view: SchedulingContext<'v, '_>, server: usize, slot: &Slot) 
         Some(most) if view.other_slots_on(server, slot) >= most => Err(Reason::PerServer(most)),
         _ => Ok(()),
     }
+}
+
+/// Whether an instance asks for a server that is reserved for builds, or is tied to it by its data or its group.
+fn may_use_build_server(view: SchedulingContext<'_, '_>, server: usize, slot: &Slot) -> bool {
+    let (request, name) = (view.request, &view.fleet.hosts[server].spec.name);
+    let has_volume = request.affinities.iter().any(|affinity| affinity.servers.iter().eq([name]));
+    let is_tied = has_volume || slot.homes.contains(&server) || request.anchor == Some(server) || request.inherits_place;
+    let is_named = request.allowed.as_ref().is_some_and(|listed| listed.len() == 1);
+    is_tied || is_named || labels::asks_for_build_servers(request.rules)
 }
 
 fn check_gpus<'v>(view: SchedulingContext<'v, '_>, server: usize) -> Result<(), GpuShortage<'v>> {

@@ -50,7 +50,8 @@ impl Rule {
         for host in &fleet.hosts {
             let is_open = || {
                 let taint = spec.placement.worst_taint(&host.spec.taints).filter(|taint| taint.effect >= TaintEffect::NoSchedule);
-                host.unschedulable.is_none() && taint.is_none() && labels::is_allowed(&spec.placement, host.spec)
+                let is_reserved = host.spec.is_reserved_for_builds() && !labels::asks_for_build_servers(&spec.placement);
+                host.unschedulable.is_none() && taint.is_none() && !is_reserved && labels::is_allowed(&spec.placement, host.spec)
             };
             let value = labels::label(host.spec, key).filter(|_| !matches!(effect, Effect::Spread(_)) || is_open());
             let next = numbers.len();

@@ -1,5 +1,6 @@
 //! Scenario and property tests of the planner. Most drive a simulated cluster with a script of one-line commands.
 
+mod build_servers;
 mod by_slot;
 mod db_clients;
 mod db_failover;

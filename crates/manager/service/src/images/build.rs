@@ -82,7 +82,7 @@ impl Work for Build {
 }
 
 impl Images {
-    /// Builds an image on the manager's server and stores its name. `files` is the archive with the build context. The build is
+    /// Builds an image on a server with room and stores its name. `files` is the archive with the build context. The build is
     /// cancelled when the future is dropped.
     pub async fn build(
         &self,
@@ -120,7 +120,9 @@ impl Images {
         let name = normalise(&request.name)?;
         super::build_variables::fill_in(&self.cluster, actor, &mut request)?;
         api::spec::validate::check(request.commands.validate())?;
-        let server = self.server_for(&self.cluster.state(), &name, server)?.clone();
+        let state = self.cluster.state();
+        let server = server.unwrap_or_else(|| plan::builds::choose_server(&state, self.cluster.server(), &request));
+        let server = self.server_for(&state, &name, Some(server))?.clone();
         let (project, limits) = (ProjectId::of(&name), &request.commands.limits);
         let build =
             Build { name, server, requested: Reservation { project, cpu: limits.cpu, memory: limits.memory, storage: None } };
@@ -134,6 +136,9 @@ impl Build {
     async fn send(&self, images: &Images, task: &Task<'_, Self>, (mut request, files): Upload) -> Result<ImageRecord> {
         let (cached, actor, server) = (images.cluster.cached(), task.ctx.actor(), &self.server);
         let agent = images.agents.of(&cached.state, server)?;
+        if server != images.cluster.server() {
+            drop(task.progress().try_send(ImageProgress::Working { message: format!("building on server {server}") }));
+        }
         if let Some(reserved) = cached.state.reservations.get(task.ctx.id()) {
             (request.commands.limits.cpu, request.commands.limits.memory) = (reserved.cpu, reserved.memory);
             request.sequential = true;

@@ -58,7 +58,7 @@ pub static DELETE: Action = Action {
 /// Returns the field `server`, which proposes a server that takes containers.
 pub async fn server_field(cx: &Context) -> Result<Field> {
     let servers: Vec<ServerView> = cx.get("/v1/servers?limit=50").await?;
-    let usable = servers.iter().find(|server| server.liveness == Liveness::Alive && server.spec.is_schedulable());
+    let usable = servers.iter().find(|server| server.liveness == Liveness::Alive && server.spec.takes_workloads());
     Ok(Field::new("server", "Server", Input::Line).value(usable.map_or("", |server| server.spec.name.as_str())).required())
 }
 

@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 ///
 /// 1. The server can run the workloads that mount the volume. Otherwise its copy could not take over.
 /// 2. It has copies of the pod's other volumes, because they can only fail over together.
-/// 3. It is not cordoned.
+/// 3. It is neither cordoned nor reserved for builds.
 /// 4. It is not a manager. The volume's server needs the manager or the copies to continue, so those should not fail together.
 /// 5. It is not a worker, which could attract copies by reporting much free space.
 /// 6. It held the volume before, and so already has most of the data.
@@ -30,7 +30,7 @@ pub fn copy_servers<'a>(state: &'a ClusterState, volume: &Volume) -> Vec<&'a Nam
                 Reverse((
                     runs_users(name),
                     has_sibling(name),
-                    !spec.cordoned,
+                    spec.takes_workloads(),
                     !spec.manager,
                     !spec.worker,
                     is_former,

@@ -108,8 +108,8 @@ fn check_data_servers_exist(state: &ClusterState, record: &AppRecord) -> Result<
 
 /// Whether more than one server can accept new containers.
 pub fn has_several_servers(state: &ClusterState) -> bool {
-    let takes = |name: &Name, is_schedulable: bool| state.liveness(name) == Liveness::Alive && is_schedulable;
-    state.servers.values().filter(|server| takes(&server.name, server.is_schedulable())).count() > 1
+    let takes = |name: &Name, is_open: bool| state.liveness(name) == Liveness::Alive && is_open;
+    state.servers.values().filter(|server| takes(&server.name, server.takes_workloads())).count() > 1
 }
 
 /// Returns a note for each container that had to be placed on the same server as its database.

@@ -19,7 +19,7 @@ fn has_spare_manager(state: &ClusterState) -> bool {
 
 /// Returns the facts for the application `name`, whose earlier runs have left `deployed`.
 pub(super) fn find(state: &ClusterState, name: &Name, deployed: &Deployed) -> Redundancy {
-    let live = state.servers.values().filter(|one| one.is_schedulable() && state.liveness(&one.name) == Liveness::Alive);
+    let live = state.servers.values().filter(|one| one.takes_workloads() && state.liveness(&one.name) == Liveness::Alive);
     let mut servers: Vec<_> = live.collect();
     servers.order_by_key(|one| one.joined);
     let host = deployed.of_kind(ObjectKind::Site).next().map_or("", |site| site.name.as_str());

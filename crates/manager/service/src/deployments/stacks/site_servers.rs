@@ -27,7 +27,7 @@ pub(super) fn stage(txn: &mut Transaction, cluster: &Cluster, name: &Name, wante
     if state.metadata.get(&object.path()).is_some_and(|metadata| owner_of(&state, metadata).is_some()) {
         return Ok(shortage("the files that define it choose them".to_owned()));
     }
-    let live = state.servers.values().filter(|one| one.is_schedulable() && state.liveness(&one.name) == Liveness::Alive);
+    let live = state.servers.values().filter(|one| one.takes_workloads() && state.liveness(&one.name) == Liveness::Alive);
     let mut candidates: Vec<_> = live.filter(|one| !spec.all_servers().contains(&one.name)).collect();
     // The oldest servers are the least likely to be removed again, and visitors' DNS records name their addresses.
     candidates.order_by_key(|one| one.joined);

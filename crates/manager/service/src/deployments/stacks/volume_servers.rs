@@ -60,6 +60,7 @@ impl<'a> Choice<'a> {
         }
         let mut candidates = plan::storage::volume::copy_servers(state, &Volume::default());
         candidates.retain(|name| state.servers.get(*name).is_some_and(|server| server.is_schedulable()));
+        let here = here.filter(|here| state.servers.get(*here).is_some_and(|server| server.takes_workloads()));
         candidates.order_by_key(|name| (!with_volumes.contains(name), !with_data.contains(*name), here != Some(*name)));
         Self { state, candidates, chosen: BTreeMap::new(), now: clock::now() }
     }

@@ -86,7 +86,7 @@ pub fn create_webserver(txn: &mut Transaction, cluster: &Cluster, image: &str, p
     let name = names.find(is_free).ok_or_else(|| Error::conflict("no name is free for a web server"))?;
     let (here, mut failure) = (txn.actor().server(&state), None);
     let servers = here.iter().filter_map(|here| state.servers.get(here)).chain(state.servers.values());
-    for server in servers.filter(|server| server.is_schedulable() && state.liveness(&server.name) == Liveness::Alive) {
+    for server in servers.filter(|server| server.takes_workloads() && state.liveness(&server.name) == Liveness::Alive) {
         for publish in ports {
             let new = Webserver {
                 server: server.name.clone(),

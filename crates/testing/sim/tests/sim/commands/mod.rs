@@ -4,6 +4,7 @@ mod access;
 mod app_changes;
 mod apps;
 mod backups;
+mod build_servers;
 mod channels;
 mod compose;
 mod compose_addresses;
