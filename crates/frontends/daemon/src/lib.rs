@@ -193,7 +193,7 @@ pub fn run_internal(args: &[OsString]) -> Option<ExitCode> {
         "agent" => into_exit_code(processes::agent::run()),
         api::backup::session::WORKER => {
             let format = config::load_any_format().map_or(api::FORMAT_VERSION, |config| config.format);
-            into_exit_code(backup::worker::run(rest.first()?.as_ref(), format))
+            into_exit_code(backup::worker::run(rest.first()?.as_ref(), format, runtime::set_background))
         }
         "wireguard" => net::wireguard::userspace::main(&rest),
         net::relay::SUBCOMMAND => net::relay::main(&rest),

@@ -21,8 +21,9 @@ use std::{
 };
 
 /// Runs tasks until standard input ends, which also interrupts the current task. Restore points get `format`, so that the
-/// previous version can open those from before an upgrade is confirmed.
-pub fn run(directory: &Path, format: u32) -> Result<()> {
+/// previous version can open those from before an upgrade is confirmed. `set_background` is told before each task whether the
+/// process must yield to workloads.
+pub fn run(directory: &Path, format: u32, set_background: fn(bool)) -> Result<()> {
     let (sender, lines) = mpsc::sync_channel(1);
     std::thread::spawn(move || {
         io::stdin().lines().map_while(io::Result::ok).for_each(|line| drop(sender.send(line)));
@@ -35,9 +36,19 @@ pub fn run(directory: &Path, format: u32) -> Result<()> {
     });
     for line in lines {
         let task = model::json::from_str(&line).map_err(|_| out_of_order())?;
+        set_background(yields(&task));
         reply(&Reply::Done(worker.as_mut().map_err(|error| error.clone()).and_then(|worker| worker.run_task(task))));
     }
     Ok(())
+}
+
+/// Whether a task yields processor and disk to workloads. Containers are frozen during a catch-up, and a site may be down until
+/// its restore has ended, so those do not.
+const fn yields(task: &Task) -> bool {
+    matches!(
+        task,
+        Task::Copy(_) | Task::Save { .. } | Task::Check | Task::Repair | Task::Forget(_) | Task::Drop(_) | Task::MakeRoom(_)
+    )
 }
 
 fn reply(reply: &Reply) {
@@ -99,5 +110,16 @@ impl Worker {
             Task::Drop(snapshots) => encode_result(scratch.repository.drop_snapshots(&snapshots)),
             Task::MakeRoom(snapshots) => encode_result(scratch.repository.make_room(&snapshots)),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backup_yields_except_while_containers_are_frozen_or_data_is_restored() {
+        assert!([Task::Copy(Default::default()), Task::Check, Task::Forget(Vec::new())].iter().all(yields));
+        assert!(![Task::CatchUp, Task::Open(String::new()), Task::Fetch(None)].iter().any(yields));
     }
 }

@@ -48,6 +48,16 @@ pub enum Error {
         /// The last lines of the command's output.
         last: Vec<String>,
     },
+    /// The kernel killed a process of a `RUN` command for lack of memory.
+    #[error("{command}")]
+    OutOfMemory {
+        /// The [`Error::Command`] that names the step and the limit.
+        command: Box<Self>,
+        /// What the user can do about it.
+        hint: &'static str,
+        /// Whether other builds held much of the memory, so that the command may succeed after them.
+        was_crowded: bool,
+    },
     /// A driver call failed.
     #[error("{}", .0.message)]
     Driver(#[from] DriverError),
@@ -109,6 +119,7 @@ impl From<Error> for model::Error {
         match error {
             Error::Recipe(error) => error.into(),
             Error::Request(error) => error,
+            Error::OutOfMemory { command, hint, .. } => Self::from(*command).hint(hint),
             Error::NoImage { .. } => Self::not_found(sentence),
             Error::Step { usage: true, .. } | Error::Invalid(_) => Self::usage(sentence),
             Error::Command { place, line, command, exit_code, last, .. } => {

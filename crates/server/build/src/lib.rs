@@ -28,7 +28,7 @@ pub use step::run::server_apt::AptSettings;
 use crate::{cache::Cache, filesystem::work_dir::WorkRoot};
 use driver::{
     BuildNetworkDriver, Images, Layers, Runtime,
-    build::IsCancelled,
+    build::{BuildBudget, IsCancelled},
     image::{BlobSource, Progress},
     runtime::Inspect,
 };
@@ -36,7 +36,7 @@ use model::image::LocalImage;
 use std::{
     io::Read,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, Mutex},
 };
 
 #[derive(Clone, Debug)]
@@ -56,6 +56,8 @@ pub struct Drivers {
     pub runtime: Arc<dyn Runtime>,
     /// Gives access to the output and writable layers of build containers.
     pub inspect: Arc<dyn Inspect>,
+    /// Limits what all builds take from the server.
+    pub budget: Arc<dyn BuildBudget>,
     /// Creates the build networks for `RUN` commands.
     pub networks: Arc<dyn BuildNetworkDriver>,
     /// Finds and fetches base images.
@@ -72,6 +74,8 @@ pub struct Builder {
     drivers: Drivers,
     area: WorkRoot,
     cache: Cache,
+    /// Held by the one command that is repeated after other builds have taken its memory.
+    repeating: Mutex<()>,
 }
 
 impl Builder {
@@ -83,7 +87,7 @@ impl Builder {
         drivers.networks.close_all()?;
         let area = WorkRoot::open(&options.state_dir)?;
         let cache = Cache::open(&options.state_dir)?;
-        Ok(Self { options, drivers, area, cache })
+        Ok(Self { options, drivers, area, cache, repeating: Mutex::default() })
     }
 }
 
@@ -95,7 +99,9 @@ impl driver::Builder for Builder {
         progress: Progress<'_>,
         given_up: IsCancelled<'_>,
     ) -> model::Result<LocalImage> {
-        self.run_build(archive, source, progress, given_up).map_err(model::Error::from)
+        let mut built = Err(Error::Cancelled);
+        self.drivers.budget.run_yielding(&mut || built = self.run_build(archive, source, progress, given_up));
+        built.map_err(model::Error::from)
     }
 
     fn copy_out(&self, layers: &[PathBuf], path: &str, into: &Path) -> driver::Result<()> {

@@ -4,7 +4,7 @@ use crate::{
     Result,
     image::{BlobSource, Progress, Upper},
 };
-use model::{InstanceId, image::LocalImage};
+use model::{Bytes, InstanceId, image::LocalImage};
 use std::{io::Read, net::Ipv4Addr, path::Path, path::PathBuf};
 
 /// Assembles images one layer at a time.
@@ -52,6 +52,29 @@ pub struct BuildNamespace {
     pub address: Ipv4Addr,
     /// The server's address as seen from inside the namespace.
     pub server: Ipv4Addr,
+}
+
+/// The share of a server that all its builds have together. It follows what the workloads leave free.
+pub trait BuildBudget: Send + Sync {
+    /// Runs a build's own work on a thread that yields processor and disk to workloads, as do the threads and processes that it
+    /// starts.
+    fn run_yielding(&self, work: &mut (dyn FnMut() + Send));
+
+    /// Sets the limits of build commands from the server's current load. It is called before a command starts and often while it
+    /// runs, and returns at once if it has just done so.
+    fn adjust(&self);
+
+    /// Returns the current memory limit and use of all build commands.
+    fn memory(&self) -> BuildMemory;
+}
+
+/// The memory of all build commands on a server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BuildMemory {
+    /// Their common limit. `None` if the kernel cannot limit memory.
+    pub limit: Option<Bytes>,
+    /// What they hold, without file cache.
+    pub used: Bytes,
 }
 
 /// Returns true once a build should be abandoned, because the client has disconnected or the server is shutting down.

@@ -23,6 +23,8 @@ pub mod shim;
 mod sys;
 mod termination_log;
 
+pub use cgroup::background::{pace_background, run_in_background, set_background};
+pub use cgroup::builds::BuildCgroup;
 pub use cgroup::reserve::{leave_reserve, remove_reserve, reserve_for_daemon};
 pub use container::cdi::GpuInventory;
 pub use engine::inspect::Inspector;

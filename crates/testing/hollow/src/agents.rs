@@ -120,6 +120,7 @@ fn drivers(server: &Server, mut image: &[u8], runtime: HollowRuntime, network: &
         content: images,
         volumes: Vec::new(),
         builder: Arc::new(FakeBuilder::default()),
+        in_background: |work| work(),
         backup_worker: |_| Err(Error::failed("a hollow server makes no backups")),
         names: Arc::new(|_| {}),
         name_demand: Arc::default(),

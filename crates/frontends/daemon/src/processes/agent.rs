@@ -82,6 +82,7 @@ fn builder(
         apt_settings: Arc::new(move |dir: &Path, target: &Path| store.share_apt_settings(dir, target)),
         runtime: Arc::new(runtime::Oci::new(build_options(), Box::new(|_| {})).map_err(broken)?),
         inspect: Arc::new(runtime::Inspector::new(build_options()).map_err(broken)?),
+        budget: Arc::new(runtime::BuildCgroup::new(BUILDS_CGROUP).map_err(broken)?),
         networks: build_network,
         images: Arc::clone(images) as Arc<dyn driver::Images>,
         layers: Arc::clone(images) as Arc<dyn driver::Layers>,
@@ -213,6 +214,7 @@ pub fn run() -> Result<()> {
     let outer = Some(PathBuf::from(path::OUTER_NETWORK)).filter(|path| path.exists());
     let images = image::ContentStore::open(image::Options {
         network: outer.clone(),
+        pace: || runtime::pace_background(CGROUP),
         // Use `/proc/self/exe`, so that the unpacker is the same build as this process even if the binary has been replaced on
         // disk.
         ..image::Options::new(config::state_path("images"), vec!["/proc/self/exe".into(), "unpack".into()])
@@ -250,6 +252,7 @@ pub fn run() -> Result<()> {
             names,
             name_demand,
             write_tests: agent::WriteTests::All,
+            in_background: runtime::run_in_background,
             backup_worker: agent::BackupWorker::spawn,
         };
         let ended = agent::run(options, drivers, receiver, scope).await;

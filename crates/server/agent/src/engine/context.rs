@@ -49,6 +49,9 @@ const MAX_PROBES: usize = 64;
 const MAX_EXEC_STARTS: usize = 8;
 /// The maximum number of concurrent image imports, pulls and bootstraps.
 pub const MAX_IMAGE_TASKS: usize = 4;
+/// The maximum number of concurrent builds. It only bounds their threads and networks, and is high so that a small build need not
+/// wait for large ones. What they use together is limited by [`driver::build::BuildBudget`].
+const MAX_BUILDS: usize = 32;
 /// The maximum number of images that are copied to this server at once for redundancy. The manager requests one at a time.
 const MAX_COPY_TASKS: usize = 1;
 
@@ -116,6 +119,8 @@ pub struct AgentContext {
     pub stream_limits: StreamLimits,
     /// Limits concurrent image operations requested by users.
     pub image_tasks: Arc<Semaphore>,
+    /// Limits concurrent builds, which therefore delay no other image operation.
+    pub build_tasks: Arc<Semaphore>,
     /// Limits how many images are copied to this server at once for redundancy.
     pub copy_tasks: Arc<Semaphore>,
     pub resumable_tasks: ResumableTasks,
@@ -176,6 +181,7 @@ impl AgentContext {
             exec_starts: Semaphore::new(MAX_EXEC_STARTS),
             stream_limits: StreamLimits::default(),
             image_tasks: Arc::new(Semaphore::new(MAX_IMAGE_TASKS)),
+            build_tasks: Arc::new(Semaphore::new(MAX_BUILDS)),
             copy_tasks: Arc::new(Semaphore::new(MAX_COPY_TASKS)),
             resumable_tasks: ResumableTasks::default(),
             content: Arc::default(),

@@ -109,6 +109,7 @@ impl TestBed {
             images: self.images.clone(),
             content: self.images.clone(),
             builder: self.builder.clone(),
+            in_background: |work| work(),
             backup_worker: |_| Err(model::Error::failed("the test bed has no backup worker")),
             name_demand: Arc::default(),
             write_tests: crate::WriteTests::OwnData,

@@ -239,6 +239,7 @@ impl<'a> UnpackPass<'a> {
         if let Some(encoder) = &mut self.encoder {
             encoder.write_all(piece).map_err(io_error("write to", &self.work.staging.dir))?;
         }
+        (self.work.store.options().pace)();
         self.helper.feed(piece)
     }
 

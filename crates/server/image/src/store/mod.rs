@@ -55,6 +55,8 @@ pub struct Options {
     pub max_unpacked: Bytes,
     /// The settings for connections to external registries.
     pub registry: crate::RegistryOptions,
+    /// Called after each chunk of a layer. It may sleep, so that background work yields to workloads.
+    pub pace: fn(),
 }
 
 impl Options {
@@ -68,6 +70,7 @@ impl Options {
             network: None,
             max_unpacked: Bytes(64 << 30),
             registry: crate::RegistryOptions::default(),
+            pace: || {},
         }
     }
 }

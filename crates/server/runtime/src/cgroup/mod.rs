@@ -1,7 +1,9 @@
 //! Control groups v1, hybrid and v2: locates a pod's cgroups, reads their counters, and freezes, kills and removes them.
 
+pub mod background;
 pub mod block_io;
 pub mod boot_limits;
+pub mod builds;
 pub mod device_filter;
 mod inherited;
 pub mod join;

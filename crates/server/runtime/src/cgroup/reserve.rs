@@ -6,7 +6,7 @@
 
 use crate::{
     Error, Result,
-    cgroup::{self, CgroupLayout},
+    cgroup::{self, CgroupLayout, background},
 };
 use std::{
     fs,
@@ -16,8 +16,6 @@ use std::{
 
 /// The cgroup of the daemon and its children, unless systemd runs the daemon.
 const DAEMON: &str = "roost-daemon";
-/// The cgroup of shims and other helper processes.
-const HELPERS: &str = "roost-helpers";
 /// The daemon's CPU weight. All pods together have 100, which is the default.
 const CPU_WEIGHT: u32 = 400;
 /// The daemon's memory that the kernel never reclaims, and the amount that it reclaims only as a last resort, in MiB. Memory that
@@ -52,10 +50,10 @@ pub fn reserve_for_daemon() -> Result<()> {
 }
 
 /// Moves the calling helper process, which must have only one thread, out of the daemon's reserved share. A helper that cannot
-/// move still does its work.
+/// move still does its work. One that background work has started goes on yielding to workloads.
 pub fn leave_reserve() {
     reset_oom_score();
-    let _ = CgroupLayout::cached().and_then(|layout| join(&layout, &create(&layout, HELPERS)?));
+    background::join_helpers(background::is_inherited());
 }
 
 /// Gives up the daemon's protection from the OOM killer, which no container may inherit.
@@ -68,13 +66,13 @@ pub(crate) fn reset_oom_score() {
 /// Removes the cgroups of the daemon and its helpers. Processes that are still in them move to the root cgroup.
 pub fn remove_reserve() -> Result<()> {
     let layout = CgroupLayout::detect()?;
-    for directory in [DAEMON, HELPERS].into_iter().flat_map(|name| layout.directories(name)) {
+    for directory in [DAEMON, background::HELPERS, background::BACKGROUND].into_iter().flat_map(|name| layout.directories(name)) {
         for pid in cgroup::processes_in(&directory) {
             // The process may have exited. If it could not be moved, the removal fails.
             let _ = fs::write(directory.with_file_name("cgroup.procs"), pid.to_string());
         }
     }
-    [DAEMON, HELPERS].into_iter().try_for_each(|name| layout.remove(name))
+    [DAEMON, background::HELPERS, background::BACKGROUND].into_iter().try_for_each(|name| layout.remove(name))
 }
 
 fn has_oom_score(wanted: fn(i32) -> bool) -> bool {

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test")]
 
 mod build;
+mod build_limits;
 mod external_registries;
 mod platforms;
 mod push;

@@ -145,6 +145,7 @@ impl Fakes {
             content: self.images.clone(),
             volumes: btrfs::local_drivers(),
             builder: self.builder.clone(),
+            in_background: |work| work(),
             backup_worker: backup_worker::start,
             names: Arc::new(move |assignment| drop(names.send_replace(Arc::clone(&assignment.names)))),
             name_demand: Arc::default(),

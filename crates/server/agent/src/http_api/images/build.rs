@@ -15,7 +15,7 @@ use wire::server::ApiError;
 pub async fn build(State(ctx): AppState, ApiQuery(query): ApiQuery<images::TaskQuery>, body: Body) -> Result<Response, ApiError> {
     let mut archive = file_copy::body_reader(&ctx.scope, body);
     let (source, shared) = (source(&ctx), Arc::clone(&ctx));
-    images::stream_resumable_task(&ctx, query, move |progress, given_up| {
+    images::stream_resumable_task(&ctx, &ctx.build_tasks, query, move |progress, given_up| {
         let image = shared.drivers.builder.build(&mut archive, source.as_ref(), progress, given_up)?;
         let record = images::register_image(&shared, "build".to_owned(), image);
         Ok(ImageProgress::Done { image: Box::new(record) })

@@ -49,7 +49,7 @@ pub async fn commit(
         }
         commit()
     });
-    images::stream_resumable_task(&ctx, query, |progress, _| task(progress))
+    images::stream_resumable_task(&ctx, &ctx.image_tasks, query, |progress, _| task(progress))
 }
 
 /// The paths that Roost writes or mounts in every container.

@@ -137,7 +137,18 @@ pub async fn fetch(State(ctx): AppState, Path(digest): Path<String>) -> Result<R
     let assignment = ctx.lock().assignment.clone();
     let assignment = assignment.ok_or_else(|| Error::conflict("this server has not received the list of other servers yet"))?;
     let source = ctx.copies.source((ctx.sources)(&assignment));
-    let fetched = image_task(&ctx, digest.clone(), move |images, progress| images.ensure(&digest, &source, progress));
+    // A pod that needs the image waits for this copy, which then must not yield.
+    let (is_spare, in_background) = (require_unused(&ctx, &digest).is_ok(), ctx.drivers.in_background);
+    let fetched = image_task(&ctx, digest.clone(), move |images, progress| {
+        let mut copied = Err(DriverError::retryable("the copy did not start"));
+        let mut copy = || copied = images.ensure(&digest, &source, progress);
+        if is_spare {
+            in_background(&mut copy)
+        } else {
+            copy()
+        }
+        copied
+    });
     // Background copies have their own semaphore, so that they never use a permit that a user's request needs.
     stream_cancellable_task(&ctx, &ctx.copy_tasks, |progress, _| fetched(progress))
 }
@@ -225,12 +236,17 @@ pub struct TaskQuery {
 }
 
 /// Like [`stream_cancellable_task`], but the task of an operation outlasts its connection, and is started only once.
-fn stream_resumable_task<F>(ctx: &Arc<AgentContext>, query: TaskQuery, work: F) -> Result<Response, ApiError>
+fn stream_resumable_task<F>(
+    ctx: &Arc<AgentContext>,
+    permits: &Arc<Semaphore>,
+    query: TaskQuery,
+    work: F,
+) -> Result<Response, ApiError>
 where
     F: FnOnce(Progress<'_>, IsCancelled<'_>) -> Result<ImageProgress> + Send + 'static,
 {
-    let Some(id) = query.operation else { return stream_cancellable_task(ctx, &ctx.image_tasks, work) };
-    ctx.resumable_tasks.start(&ctx.scope, &id, || start_task(ctx, &ctx.image_tasks, work));
+    let Some(id) = query.operation else { return stream_cancellable_task(ctx, permits, work) };
+    ctx.resumable_tasks.start(&ctx.scope, &id, || start_task(ctx, permits, work));
     attach(ctx, &id)
 }
 

@@ -1,5 +1,6 @@
 //! Executes a `RUN` step in a new container on top of a stage's layers.
 
+mod memory;
 pub mod mount_points;
 pub mod mounts;
 pub mod output;
@@ -22,7 +23,7 @@ use driver::{
 };
 use model::{
     InstanceId, Name,
-    spec::{ContainerKind, HostNamespaces, Logging, NetworkMode, system::SystemRules},
+    spec::{ContainerKind, HostNamespaces, Logging, NetworkMode, Tuning, system::SystemRules},
 };
 use recipe::{dockerfile::instruction::Network, effect::Run};
 use std::{
@@ -36,6 +37,8 @@ use std::{
 const NAME: &str = "build";
 /// The read timeout on the container's console. It sets how often cancellation is checked.
 const CONSOLE_READ_TIMEOUT: Duration = Duration::from_millis(100);
+/// The `oom_score_adj` of commands. It is the highest, so a server that runs out of memory kills a build before any workload.
+const OOM_SCORE: i16 = 1000;
 
 /// A guard that removes a build container and its network on drop.
 struct Pod<'a> {
@@ -69,7 +72,11 @@ pub struct Command<'a> {
 }
 
 /// Runs a command, and calls `then` with its writable layer before the container is removed.
-pub fn run<T>(session: &BuildSession<'_>, command: &Command<'_>, then: impl FnOnce(&Upper) -> Result<T>) -> Result<T> {
+pub fn run<T>(session: &BuildSession<'_>, command: &Command<'_>, then: impl Fn(&Upper) -> Result<T>) -> Result<T> {
+    memory::repeat_if_crowded(session, command.on_line, &|| run_once(session, command, &then))
+}
+
+fn run_once<T>(session: &BuildSession<'_>, command: &Command<'_>, then: &dyn Fn(&Upper) -> Result<T>) -> Result<T> {
     let work = session.work.create_nested()?;
     let prepared = mounts::prepare(session, command.run, &work)?;
     let targets: Vec<String> = prepared.mounts.iter().map(|mount| mount.target.clone()).collect();
@@ -84,15 +91,8 @@ pub fn run<T>(session: &BuildSession<'_>, command: &Command<'_>, then: impl FnOn
     let on_line = |line: &str| (command.on_line)(&mask.apply(line));
     let ended = run_container(session, &pod_run(&pod, way, &command, &prepared)?, &on_line)?;
     if ended.code != Some(0) {
-        let exit_code = ended.code.filter(|_| ended.message.is_none());
-        let how = match (ended.code, ended.message) {
-            (_, Some(message)) => format!("failed: {message}"),
-            (Some(code), None) => format!("ended with exit code {code}"),
-            (None, None) => "ended with an unknown exit code".to_owned(),
-        };
-        let (place, line, command) = (command.place.to_owned(), command.line, command.text.to_owned());
         let last = ended.last.iter().map(|line| mask.apply(line)).collect();
-        return Err(Error::Command { place, line, command, how, exit_code, last });
+        return Err(failure(session, &command, CommandExit { last, ..ended }));
     }
     let upper = session.builder.drivers.inspect.writable_layer(id, None)?;
     let upper = upper.ok_or_else(|| Error::Invalid("the command's writable layer no longer exists".to_owned()))?;
@@ -100,6 +100,26 @@ pub fn run<T>(session: &BuildSession<'_>, command: &Command<'_>, then: impl FnOn
     let done = then(&upper);
     drop(pod);
     done
+}
+
+/// Returns the error for a command that did not succeed.
+fn failure(session: &BuildSession<'_>, command: &Command<'_>, ended: CommandExit) -> Error {
+    let exit_code = ended.code.filter(|_| ended.message.is_none());
+    let error = |how: String| {
+        let (place, line, command) = (command.place.to_owned(), command.line, command.text.to_owned());
+        Error::Command { place, line, command, how, exit_code, last: ended.last }
+    };
+    if ended.oom_killed {
+        let shortage =
+            memory::Shortage::of(session.input.request.commands.limits.memory, session.builder.drivers.budget.memory());
+        let command = Box::new(error(format!("ran out of memory: {shortage}")));
+        return Error::OutOfMemory { command, hint: shortage.hint(), was_crowded: shortage.is_crowded() };
+    }
+    error(match (ended.code, ended.message) {
+        (_, Some(message)) => format!("failed: {message}"),
+        (Some(code), None) => format!("ended with exit code {code}"),
+        (None, None) => "ended with an unknown exit code".to_owned(),
+    })
 }
 
 /// Returns the network namespace for a `RUN` command. A sandbox (a simulated cluster) uses the real machine's network by default,
@@ -166,7 +186,7 @@ fn pod_run(pod: &Pod<'_>, way: BuildNamespace, command: &Command<'_>, prepared: 
         lifecycle: Default::default(),
         after: Vec::new(),
         rights: commands.rights.clone(),
-        tuning: commands.tuning.clone(),
+        tuning: Tuning { oom_score: commands.tuning.oom_score.or(Some(OOM_SCORE)), ..commands.tuning.clone() },
         logging: Logging::default(),
         journal: Vec::new(),
         system: SystemRules::default(),
@@ -218,20 +238,26 @@ fn without_loopback(text: &str) -> String {
 /// Starts the container and streams its output until it exits.
 fn run_container(session: &BuildSession<'_>, pod: &PodRun, on_line: &dyn Fn(&str)) -> Result<CommandExit> {
     let tools = &session.builder.drivers;
-    let could_not = |message: String| CommandExit { code: None, message: Some(message), last: Vec::new() };
+    let could_not = |message: String| CommandExit { code: None, message: Some(message), oom_killed: false, last: Vec::new() };
+    tools.budget.adjust();
     if let Err(error) = tools.runtime.ensure(pod) {
         return if error.retryable { Err(error.into()) } else { Ok(could_not(error.message)) };
     }
     let console = tools.inspect.attach(pod.id, None, true)?;
     console.stream.set_read_timeout(Some(CONSOLE_READ_TIMEOUT)).map_err(Error::io("read the command's output"))?;
-    let ended = output::follow(&console.stream, on_line, &|| session.check_cancelled().is_err())?;
+    let poll = || {
+        tools.budget.adjust();
+        session.check_cancelled().is_err()
+    };
+    let ended = output::follow(&console.stream, on_line, &poll)?;
     if ended.code == Some(0) {
         return Ok(ended);
     }
     // The runtime's pod status may have more detail than the exit frame.
     let seen = tools.runtime.observe()?.into_iter().find(|status| status.id == pod.id);
-    let (code, message) = seen.map_or((None, None), |status| (status.exit_code, status.message));
-    Ok(CommandExit { code: ended.code.or(code), message: ended.message.or(message), ..ended })
+    let (code, message, oom_killed) =
+        seen.map_or((None, None, false), |status| (status.exit_code, status.message, status.oom_killed));
+    Ok(CommandExit { code: ended.code.or(code), message: ended.message.or(message), oom_killed, ..ended })
 }
 
 #[cfg(test)]

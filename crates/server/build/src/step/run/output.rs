@@ -20,6 +20,8 @@ pub struct CommandExit {
     pub code: Option<i32>,
     /// An error message that explains the exit, if there is one.
     pub message: Option<String>,
+    /// Whether the kernel killed one of the command's processes for lack of memory. The console does not say so.
+    pub oom_killed: bool,
     /// The last lines of the command's output.
     pub last: Vec<String>,
 }
@@ -93,7 +95,7 @@ pub fn follow(mut console: impl Read, on_line: &dyn Fn(&str), is_cancelled: &dyn
     }
     out.finish(&record_line);
     err.finish(&record_line);
-    Ok(CommandExit { code, message, last: last.into_inner().into() })
+    Ok(CommandExit { code, message, oom_killed: false, last: last.into_inner().into() })
 }
 
 /// Removes the next complete frame from the buffer, and returns its kind and payload.

@@ -203,7 +203,9 @@ impl EventLoop<'_> {
             // For a system container, `lxc-start` only reports that it failed, not that it was killed.
             let fell =
                 if container.kind == ContainerKind::App { container.killed_externally } else { container.exit_code != Some(0) };
-            if fell && layout.oom_kills(&container.cgroup) > 0 {
+            // The command of a build is usually a shell or a build tool, which outlives its killed child and then fails.
+            let has_failed_build = self.task.volatile && container.exit_code != Some(0);
+            if (fell || has_failed_build) && layout.oom_kills(&container.cgroup) > 0 {
                 let limit = asked.limits.memory.map_or_else(|| "this server's".to_owned(), |m| format!("its limit of {m}"));
                 return Some(format!("container {} was killed for lack of memory: it reached {limit}", container.name));
             }
