@@ -2,14 +2,17 @@
 //! includes the change and the plans that follow from it.
 
 use super::Agents;
-use api::{ClusterState, Name, cluster::server::Liveness, collections::CollectMap as _};
+use api::{ClusterState, Name, Span, cluster::server::Liveness, collections::CollectMap as _, failure_detection};
 use cluster::CachedState;
 use imbl::OrdMap;
+use plan::diagnosis::overload;
 use std::{collections::BTreeMap, time::Duration};
 use tokio::sync::watch;
 
-/// The longest wait for propagation. A server that takes longer is slow or about to be lost.
-const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(3);
+/// The longest wait for propagation to a server without signs of overload. If it takes longer, it is stuck or about to be lost.
+const PROPAGATION_TIMEOUT: Span = Span::seconds(3);
+/// The longest wait for a server that is overloaded or whose heartbeats are late. Every command pays it if such a server is stuck.
+const SLOW_SERVER_TIMEOUT: Span = Span::seconds(15);
 /// While more than this many servers are awaited, they are examined only every [`BATCH_DELAY`] and not at each acknowledgment.
 const MANY_SERVERS: usize = 100;
 const BATCH_DELAY: Duration = Duration::from_millis(20);
@@ -60,15 +63,28 @@ impl Agents {
     }
 
     /// Waits until every live server has applied an assignment that reflects the current state. Returns the servers that did not
-    /// within [`PROPAGATION_TIMEOUT`].
+    /// within [`PROPAGATION_TIMEOUT`], or within their longer timeout if they are slow.
     pub async fn wait_until_applied(&self) -> Vec<Name> {
         let mut waiting = PendingServers::new(&self.planned_state().await);
-        let _ = tokio::time::timeout(PROPAGATION_TIMEOUT, self.wait_for_servers(&mut waiting)).await;
+        let base = PROPAGATION_TIMEOUT.duration();
+        let _ = tokio::time::timeout(base, self.wait_for_servers(&mut waiting)).await;
+        let longest = waiting.servers.keys().map(|server| self.timeout_for(server, PROPAGATION_TIMEOUT)).max();
+        if let Some(longest) = longest.filter(|longest| *longest > base) {
+            let _ = tokio::time::timeout(longest - base, self.wait_for_servers(&mut waiting)).await;
+        }
         let behind: Vec<Name> = waiting.servers.into_keys().collect();
         if !behind.is_empty() {
             tracing::warn!(?behind, "servers have not followed a change in time");
         }
         behind
+    }
+
+    /// Returns how long to wait for something that a quiet server does within `base`.
+    pub(crate) fn timeout_for(&self, server: &Name, base: Span) -> Duration {
+        match overload::of_server(&self.cluster.state(), server) {
+            Some(_) => SLOW_SERVER_TIMEOUT.duration(),
+            None => failure_detection::timeout(base, self.delays.recent(server)).min(SLOW_SERVER_TIMEOUT).duration(),
+        }
     }
 
     /// Waits until a server has applied an assignment that reflects the current state, or is not alive. Returns the state in which

@@ -13,7 +13,7 @@ pub use selection::{ContainerRef, Selection};
 use crate::{infrastructure::agents::Agents, state::view};
 use admit::Actor;
 use api::{
-    ClusterState, Error, Kind, Result, Target,
+    ClusterState, Error, Kind, Result, Span, Target,
     object::{MetadataPatch, ObjectKind, ObjectRef},
     path,
     report::Phase,
@@ -26,8 +26,8 @@ use std::time::Duration;
 
 /// The signal of a forced removal. It is also the default of a request to send a signal, as in `docker kill`.
 pub const SIGKILL: i32 = 9;
-/// How long a forced removal waits for the agent to confirm that the signal was sent.
-const KILL_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a forced removal waits for the agent of a quiet server to confirm that the signal was sent.
+const KILL_TIMEOUT: Span = Span::seconds(2);
 /// The delay before the signal is sent again.
 const KILL_RETRY_DELAY: Duration = Duration::from_millis(20);
 
@@ -140,7 +140,8 @@ impl Containers {
     async fn kill(&self, view: &ContainerView) {
         let (Some(id), Some(server)) = (view.id, view.server.as_ref()) else { return };
         let Ok(client) = self.agents.of(&self.cluster.state(), server) else { return };
-        let (client, signal) = (client.with_timeout(KILL_TIMEOUT), format!("{}/{id}/signal/{SIGKILL}", path::INSTANCES));
+        let limit = self.agents.timeout_for(server, KILL_TIMEOUT);
+        let (client, signal) = (client.with_timeout(limit), format!("{}/{id}/signal/{SIGKILL}", path::INSTANCES));
         let killed = async {
             // A container that is still starting cannot receive the signal yet.
             while let Err(error) = client.post::<(), serde::de::IgnoredAny>(&signal, &()).await {
@@ -150,7 +151,7 @@ impl Containers {
                 tokio::time::sleep(KILL_RETRY_DELAY).await;
             }
         };
-        let _ = tokio::time::timeout(KILL_TIMEOUT, killed).await;
+        let _ = tokio::time::timeout(limit, killed).await;
     }
 }
 

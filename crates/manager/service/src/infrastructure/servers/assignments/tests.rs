@@ -4,6 +4,7 @@ use super::*;
 use crate::Services;
 use api::{
     assignment::{Assignment, delta::AssignmentUpdate},
+    problem::{Problem, ProblemCode},
     report::Report,
 };
 use futures_util::{StreamExt as _, stream::BoxStream};
@@ -81,6 +82,18 @@ async fn a_server_without_a_stream_has_not_applied_a_later_change() {
     cluster.cache().set_report(Report { generation, applied: generation, ..Report::clone(&cluster.state().reports[&server]) });
     cluster.cache().update(|cached| cached.state.containers.clear());
     assert!(agents.wait_until_applied().await.contains(&server));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_overloaded_server_has_more_time_to_apply_a_change() {
+    let Services { cluster, agents, .. } = started().await;
+    let server = Name::parse("server", "s1").unwrap();
+    for (coded_problems, seconds) in [(Vec::new(), 3), (vec![Problem::new(ProblemCode::ServerOverloaded)], 15)] {
+        cluster.cache().set_report(Report { coded_problems, ..Report::clone(&cluster.state().reports[&server]) });
+        let began = base::env::timer();
+        assert!(agents.wait_until_applied().await.contains(&server));
+        assert_eq!((base::env::timer() - began).as_secs(), seconds);
+    }
 }
 
 #[tokio::test(start_paused = true)]
