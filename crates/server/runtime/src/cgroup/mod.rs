@@ -12,6 +12,7 @@ pub mod limits;
 mod metrics;
 pub mod nested;
 pub mod pod;
+pub mod pressure;
 pub mod reserve;
 
 use crate::{Error, Result, sys};
