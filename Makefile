@@ -232,6 +232,7 @@ bench: packages kube-tools build ## Benchmark the planner, Compose files, user-s
 	@ROOST=$(RELEASE) bench/network.sh
 	@ROOST=$(RELEASE) bench/managed.sh
 	@ROOST=$(RELEASE) bench/failover.sh
+	@ROOST=$(RELEASE) bench/builds.sh
 	@ROOST=$(RELEASE) bench/first-site.sh
 	@ROOST=$(RELEASE) bench/starts.sh
 	@ROOST=$(RELEASE) bench/storage.sh

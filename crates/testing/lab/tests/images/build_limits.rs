@@ -100,29 +100,3 @@ fn a_small_build_does_not_wait_and_large_ones_take_turns() {
     cancel(holder);
     large.wait(TIMEOUT).assert_code(0);
 }
-
-/// Returns the 99th percentile of the site's response times.
-fn percentile(lab: &Lab, site: SocketAddr) -> Duration {
-    let request = |_| {
-        std::thread::sleep(Duration::from_millis(5));
-        let start = base::env::instant();
-        Client::get(site).unwrap();
-        start.elapsed()
-    };
-    let mut times: Vec<_> = lab.netns(OUTSIDE).run(|| (0..2000).map(request).collect());
-    times.sort();
-    times[times.len() * 99 / 100]
-}
-
-#[test]
-#[ignore = "long: compares response times, which needs a quiet machine"]
-fn a_site_beside_a_busy_build_answers_in_time() {
-    let lab = small_server();
-    let site = start_site(&lab);
-    let idle = percentile(&lab, site);
-    let busy = start_busy_build(&lab);
-    let during = percentile(&lab, site);
-    cancel(busy);
-    eprintln!("99th percentile: {idle:?} on the idle server, {during:?} during the build");
-    assert!(during <= idle * 2);
-}
