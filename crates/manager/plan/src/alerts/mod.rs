@@ -143,11 +143,11 @@ pub fn detect(inputs: &Inputs<'_>) -> Detection {
     disks::detect(inputs, &mut found);
     data::detect(inputs, &mut found);
     writes::detect(inputs, &mut found);
-    overload::detect(inputs, &mut found);
     shared_storage::detect(inputs, &mut found);
     undone_work::detect(inputs, &mut found);
     updates::detect(inputs, &mut found);
     // These steps read what all detectors have found.
+    overload::detect(inputs, &mut found);
     dependencies::link(inputs, &mut found);
     workloads::add_lost_servers(inputs, &mut found);
     planned::hold_back(inputs.state, &mut found);

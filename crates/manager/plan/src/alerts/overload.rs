@@ -23,6 +23,11 @@ pub(super) fn detect(inputs: &Inputs<'_>, found: &mut Detection) {
     for name in workloads {
         let Some(problem) = overload::of_workload(state, &name, None) else { continue };
         let symptom = Symptom::new(format!("{name} is overloaded"), problem.to_string(), format!("roost why {name}"));
-        found.symptoms.insert(AlertKey::new(Condition::Overloaded, workload(state, &name)), symptom);
+        let object = workload(state, &name);
+        // That alert is the more urgent one and reports both, so it has to name the overload.
+        if let Some(outage) = found.symptoms.get_mut(&AlertKey::new(Condition::DatabaseUnwritable, object.clone())) {
+            (outage.cause, outage.next_command) = (format!("{}; {problem}", outage.cause), symptom.next_command.clone());
+        }
+        found.symptoms.insert(AlertKey::new(Condition::Overloaded, object), symptom);
     }
 }
