@@ -3,7 +3,7 @@
 use crate::{Lab, OUTSIDE, Process};
 use nix::sys::{signal::Signal, stat};
 use std::{
-    fs,
+    fs, io,
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
 };
@@ -46,7 +46,8 @@ pub fn freeze(lab: &Lab, servers: &[&str], text: &str) -> Injected<'static> {
 /// Limits a server to a percentage of one core, and makes its flushes slow by limiting its writes to the disk.
 pub fn slow_down(lab: &Lab, server: &str, percent: u32) -> Injected<'static> {
     let (root, own) = (Path::new("/sys/fs/cgroup"), format!("roost-sandbox/{}/{server}", lab.name()));
-    let (disk, quota) = (whole_disk(&lab.server_dir(server)), percent * 1_000);
+    let disk = whole_disk(&lab.server_dir(server)).unwrap_or_else(|error| panic!("the disk of {server} is unknown: {error}"));
+    let quota = percent * 1_000;
     // Each entry has a file, its value during the fault, and its value afterwards.
     let mut limits = Vec::new();
     if root.join("cgroup.controllers").exists() {
@@ -67,11 +68,11 @@ pub fn slow_down(lab: &Lab, server: &str, percent: u32) -> Injected<'static> {
 }
 
 /// Returns the numbers of the disk that has a path, such as `8:0`. The kernel limits whole disks, and no partitions.
-fn whole_disk(path: &Path) -> String {
-    let device = path.metadata().unwrap().dev();
+fn whole_disk(path: &Path) -> io::Result<String> {
+    let device = path.metadata()?.dev();
     let own = PathBuf::from(format!("/sys/dev/block/{}:{}", stat::major(device), stat::minor(device)));
     let disk = if own.join("partition").exists() { own.join("..") } else { own };
-    fs::read_to_string(disk.join("dev")).unwrap().trim().to_owned()
+    Ok(fs::read_to_string(disk.join("dev"))?.trim().to_owned())
 }
 
 fn directories(top: PathBuf) -> Vec<PathBuf> {

@@ -88,13 +88,13 @@ fn a_site_survives_builds_that_take_all_memory_and_every_core() {
 #[test]
 fn a_small_build_does_not_wait_and_large_ones_take_turns() {
     let lab = small_server();
-    let holder = start_build(&lab, "holder", &allocate(230, STAY));
+    let holder = start_build(&lab, "holder", &allocate(260, STAY));
     let slow: Vec<_> = (0..4).map(|number| start_build(&lab, &format!("slow{number}"), STAY)).collect();
     slow.iter().chain([&holder]).for_each(|build| wait_for_line(build, READY));
     start_build(&lab, "small", "grep -x 1000 /proc/self/oom_score_adj").wait(TIMEOUT).assert_code(0);
     slow.into_iter().for_each(cancel);
 
-    // Builds get between half and three quarters of the server's memory, which is enough for either of the two.
+    // Builds get between half and three quarters of the server's memory, which is enough for either, but not for both.
     let large = start_build(&lab, "large", &allocate(520, "true"));
     wait_for_line(&large, "other builds took the memory");
     cancel(holder);
