@@ -9,7 +9,7 @@ use std::{
 };
 
 /// The writes per second of a server with a slow disk.
-const SLOW_WRITES: u32 = 25;
+const SLOW_WRITES: u32 = 60;
 
 /// A fault that is in place. Dropping it undoes the fault, also after a panic, because a frozen disk would block the clean-up.
 pub struct Injected<'a>(Option<Box<dyn FnOnce() + 'a>>);

@@ -26,6 +26,9 @@ pub struct SettledLease {
     pub promised: Span,
     /// Whether a pod that mounts the volume may be running.
     pub has_writer: bool,
+    /// How long the lease still runs, if the server has the primary.
+    #[serde(default)]
+    pub lease_left: Span,
 }
 
 /// The request for `POST /v1/volumes:retire`, which moves a directory at the top of a database's volume to the trash.

@@ -168,6 +168,7 @@ impl Engine {
             state.set_assignment(Arc::clone(&assignment));
             state.track_assigned_pods(assignment.pods.keys().copied());
             state.may_be_outdated = true;
+            state.gate.inherited_promise = crate::volumes::promises::inherited(&crate::volumes::leases::directory(&self.0));
         }
         state.gate.awaits_manager = self.0.ledger.stamps.seen().is_some();
     }

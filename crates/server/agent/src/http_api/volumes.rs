@@ -24,6 +24,7 @@ use model::{
         Storage,
         agent_request::{Create, Epochs, SyncPayload, SyncRequest},
         database_lease::RetireData,
+        lease::{Grants, RenewalQuery},
     },
 };
 use serde::{Serialize, de::DeserializeOwned};
@@ -97,10 +98,10 @@ async fn promise(
     State(ctx): AppState,
     who: Principal,
     Extension(grantors): Extension<LeaseClient>,
-    Body(mut asked): Body<Epochs>,
-) -> Json<Epochs> {
+    (ApiQuery(query), Body(mut asked)): (ApiQuery<RenewalQuery>, Body<Epochs>),
+) -> Json<Grants> {
     asked.retain(|volume, _| callers::may_ask_promise(&ctx.lock(), &who, volume));
-    Json(grantors.promise(&ctx, asked).await)
+    Json(grantors.promise(&ctx, asked, query.extension).await)
 }
 
 async fn send(State(ctx): AppState, parts: Parts, Body(order): Body<SyncRequest>) -> Result<Response, ApiError> {

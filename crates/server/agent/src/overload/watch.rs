@@ -22,7 +22,7 @@ use tokio::time::sleep_until;
 /// The period of the timer whose lateness is measured.
 const TICK: Duration = Duration::from_secs(1);
 /// A timer that is later than this is evidence that the server is overloaded.
-const VERY_LATE: Duration = Duration::from_secs(1);
+const VERY_LATE: Duration = Duration::from_millis(500);
 /// The time between two readings of the containers that have a CPU limit.
 const QUOTA_PERIOD: Duration = Duration::from_secs(5);
 

@@ -30,6 +30,8 @@ pub struct VolumeGate {
     pub refusal: Option<String>,
     /// Whether pods with volumes wait for the manager's first assignment, which shows whether the disk has gone back.
     pub awaits_manager: bool,
+    /// Until when an earlier agent may have promised not to take over a database, on the boot clock.
+    pub inherited_promise: u64,
 }
 
 #[derive(Default)]

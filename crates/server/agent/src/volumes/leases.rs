@@ -6,7 +6,7 @@
 use crate::{
     engine::{context::AgentContext, state::State},
     manager::leader::ManagerLocation,
-    volumes::gate,
+    volumes::{gate, promises},
 };
 use base::{supervise::Scope, sync::IgnorePoison as _};
 use futures_util::{StreamExt as _, future::join_all, stream::FuturesUnordered};
@@ -20,7 +20,7 @@ use model::{
     volume::{
         AssignedVolume, Role,
         agent_request::Epochs,
-        lease::{self, Grant, Grants},
+        lease::{self, Grant, Grants, HolderLease},
     },
 };
 use std::{
@@ -80,7 +80,7 @@ impl Renewals {
         lease::wanted_extension(timing.delays.recent(now).max(own_delay))
     }
 
-    /// Notes that the manager has answered a request.
+    /// Notes that a request was answered.
     fn answered(&self, sent: &SentAt) {
         let (now, mut timing) = (base::env::boot_millis(), self.timing.lock().ignore_poison());
         // The longer wait may have been an outage, which does not count.
@@ -90,14 +90,33 @@ impl Renewals {
     }
 }
 
+/// One attempt to renew all leases.
+struct Renewal<'a> {
+    ctx: &'a Arc<AgentContext>,
+    shared: &'a Renewals,
+    held: LeasedVolumes,
+    /// A fifth of the shortest normal lease.
+    period: Duration,
+    extension: Span,
+}
+
+impl Renewal<'_> {
+    /// Asks for the leases, and waits for `time_limit` and the wanted extension.
+    async fn request(&self, client: &Client, path: &str, time_limit: Duration) -> Option<Grants> {
+        let url = format!("{path}?extension={}", self.extension.0);
+        request_renewal(client, &url, &epochs_of(&self.held), time_limit + self.extension.duration()).await
+    }
+}
+
 impl LeaseClient {
     /// Renews this server's leases until shutdown. It is idle while there are none. A renewal starts in each period, which is a
-    /// fifth of the shortest lease, even if earlier ones are still waiting for their answers.
+    /// fifth of the shortest lease, even if earlier ones are still waiting for their answers. Extended leases are renewed less
+    /// often, which relieves a slow store.
     pub async fn run(self, ctx: Arc<AgentContext>) -> Result<(), String> {
         let shared = Renewals { open_requests: Semaphore::new(MAX_OPEN_REQUESTS), timing: Mutex::default() };
         let (mut wakes, mut renewals) = (ctx.storage.listen(), FuturesUnordered::new());
         loop {
-            start_promise_timers(&mut ctx.lock());
+            promises::start_timers(&mut ctx.lock());
             let (held, began) = (leased_volumes(&ctx.lock()), base::env::timer());
             let Some(period) = held.values().filter_map(|volume| volume.lease).min().map(lease::renewal_interval) else {
                 renewals.clear();
@@ -106,6 +125,7 @@ impl LeaseClient {
                 continue;
             };
             let (held, replaced) = (renewable(&ctx, held).await, self.manager.link().replaced);
+            let pause = period.max(lease::renewal_interval(shortest_remainder(&ctx.lock(), &held)));
             renewals.push(self.renew(&ctx, &shared, held, period.duration()));
             let next = async {
                 while let Some(renewed) = renewals.next().await {
@@ -114,22 +134,24 @@ impl LeaseClient {
                 wakes.changed().await
             };
             // A new leader is asked at once. If the former one's server has a copy, nothing else can renew the lease.
-            let _ = timeout_at(began + period.duration(), replaced.run_until_cancelled(next)).await;
+            let _ = timeout_at(began + pause.duration(), replaced.run_until_cancelled(next)).await;
             if replaced.is_cancelled() {
                 renewals.clear();
             }
         }
     }
 
-    /// Asks the manager for a renewal. After one and a half periods, the servers with copies are asked too.
+    /// Asks the manager for a renewal. After one and a half periods, the servers with copies are asked too. Their promises wait for
+    /// no disk.
     async fn renew(&self, ctx: &Arc<AgentContext>, shared: &Renewals, held: LeasedVolumes, period: Duration) -> io::Result<()> {
-        let patience = period * 3 / 2;
-        let mut by_manager = pin!(self.renew_with_manager(ctx, shared, held.clone(), period));
-        match timeout(patience, &mut by_manager).await {
+        let own_delay = ctx.lock().overload.recent_delay();
+        let renewal = Renewal { ctx, shared, held, period, extension: shared.begin(own_delay) };
+        let mut by_manager = pin!(self.renew_with_manager(&renewal));
+        match timeout(period * 3 / 2, &mut by_manager).await {
             Ok(Some(renewed)) => renewed,
-            Ok(None) => self.renew_with_promises(ctx, held, patience).await,
+            Ok(None) => self.renew_with_promises(&renewal).await,
             Err(_) => {
-                let (late, promised) = tokio::join!(by_manager, self.renew_with_promises(ctx, held, patience));
+                let (late, promised) = tokio::join!(by_manager, self.renew_with_promises(&renewal));
                 late.unwrap_or(Ok(())).and(promised)
             }
         }
@@ -137,87 +159,69 @@ impl LeaseClient {
 
     /// Extends the leases that the manager grants. Its answer counts for three periods and the wanted extension. Returns `None` if
     /// there is none by then, or if too many requests are open.
-    async fn renew_with_manager(
-        &self,
-        ctx: &Arc<AgentContext>,
-        shared: &Renewals,
-        held: LeasedVolumes,
-        period: Duration,
-    ) -> Option<io::Result<()>> {
-        let own_delay = ctx.lock().overload.recent_delay();
-        let (extension, sent) = (shared.begin(own_delay), SentAt::now());
-        let _permit = shared.open_requests.try_acquire().ok()?;
-        let (url, time_limit) = (format!("{}?extension={}", path::AGENT_LEASES, extension.0), period * 3 + extension.duration());
-        let granted = request_renewal(&self.manager.link().client, &url, &epochs_of(&held), time_limit).await?;
-        shared.answered(&sent);
-        Some(extend_leases(ctx, &held, &granted, &sent))
+    async fn renew_with_manager(&self, renewal: &Renewal<'_>) -> Option<io::Result<()>> {
+        let (_permit, sent) = (renewal.shared.open_requests.try_acquire().ok()?, SentAt::now());
+        let granted = renewal.request(&self.manager.link().client, path::AGENT_LEASES, renewal.period * 3).await?;
+        renewal.shared.answered(&sent);
+        Some(extend_leases(renewal.ctx, &renewal.held, &granted, &sent))
     }
 
-    /// Extends the lease of each volume for which all servers with a copy promise not to take over.
-    async fn renew_with_promises(
-        &self,
-        ctx: &Arc<AgentContext>,
-        mut held: LeasedVolumes,
-        time_limit: Duration,
-    ) -> io::Result<()> {
+    /// Extends the lease of each volume for which all servers with a copy promise not to take over, by the shortest promise.
+    async fn renew_with_promises(&self, renewal: &Renewal<'_>) -> io::Result<()> {
         if self.manager.has_several() {
             // A server that has found a new leader promises nothing, so this one must not take longer to find it.
             self.manager.search_now();
         }
-        let servers: BTreeSet<Name> = held.values().flat_map(|volume| volume.copies.clone()).collect();
-        let (sent, epochs, mut asked) = (SentAt::now(), epochs_of(&held), Vec::new());
-        for server in &servers {
-            asked.push(self.ask_peer(ctx, server, &epochs, time_limit));
-        }
-        let answers = join_all(asked).await;
-        held.retain(|name, volume| {
+        let servers: BTreeSet<Name> = renewal.held.values().flat_map(|volume| volume.copies.clone()).collect();
+        let (sent, asked) = (SentAt::now(), Vec::from_iter(servers.iter().map(|server| self.ask_peer(renewal, server))));
+        let (answers, mut granted) = (join_all(asked).await, Grants::new());
+        for (name, volume) in &renewal.held {
             let promised =
-                servers.iter().zip(&answers).filter(|(_, answer)| answer.as_ref().is_some_and(|all| all.contains_key(name)));
-            volume.is_promised(&promised.map(|(server, _)| server.clone()).collect())
-        });
-        let granted = held.iter().map(|(name, volume)| (name.clone(), Grant::Normal(volume.epoch))).collect_map();
-        extend_leases(ctx, &held, &granted, &sent)
+                servers.iter().zip(&answers).filter_map(|(server, all)| Some((server.clone(), *all.as_ref()?.get(name)?)));
+            let (by, grants): (BTreeSet<Name>, Vec<Grant>) = promised.unzip();
+            if volume.is_promised(&by) {
+                let shortest = grants.into_iter().min_by_key(|grant| grant.length(Span(0)));
+                granted.insert(name.clone(), shortest.unwrap_or(Grant::Normal(volume.epoch)));
+            }
+        }
+        if answers.iter().flatten().any(|all| !all.is_empty()) {
+            renewal.shared.answered(&sent);
+        }
+        extend_leases(renewal.ctx, &renewal.held, &granted, &sent)
     }
 
-    async fn ask_peer(&self, ctx: &AgentContext, server: &Name, epochs: &Epochs, time_limit: Duration) -> Option<Grants> {
-        let address = ctx.lock().assignment.as_ref()?.network.peers.iter().find(|peer| peer.name == *server)?.underlay;
+    async fn ask_peer(&self, renewal: &Renewal<'_>, server: &Name) -> Option<Grants> {
+        let address = renewal.ctx.lock().assignment.as_ref()?.network.peers.iter().find(|peer| peer.name == *server)?.underlay;
         let client = Client::tls_to(SocketAddr::new(address, path::AGENT_PORT), &self.identity, server).ok()?;
-        request_renewal(&client, &format!("{}:promise", path::VOLUMES), epochs, time_limit).await
+        renewal.request(&client, &format!("{}:promise", path::VOLUMES), renewal.period * 3 / 2).await
     }
 
-    /// Promises the volumes' holder (the server with the live data) not to take them over for one lease period, and returns the
-    /// volumes that the promise covers. If this server can reach the manager it promises nothing, because the holder is then the
-    /// server that is cut off and should stop.
-    pub async fn promise(&self, ctx: &AgentContext, mut asked: Epochs) -> Epochs {
+    /// Promises the volumes' holder (the server with the live data) not to take them over for the length of a lease, and returns
+    /// the promises. If this server can reach the manager it promises nothing, because the holder is then the server that is cut
+    /// off and should stop.
+    pub async fn promise(&self, ctx: &AgentContext, asked: Epochs, extension: Span) -> Grants {
         let shortest = asked.keys().filter_map(|name| ctx.lock().leased_volume(name)?.lease).min().unwrap_or_default();
         let time_limit = lease::renewal_interval(shortest).duration() / 2;
         if request_renewal(&self.manager.link().client, path::AGENT_LEASES, &Epochs::new(), time_limit).await.is_some() {
-            return Epochs::new();
+            return Grants::new();
         }
-        let mut state = ctx.lock();
-        asked.retain(|name, epoch| {
-            state.leased_volume(name).is_some_and(|told| told.may_promise(*epoch)) && extend_promise(&mut state, name)
-        });
-        asked
+        let (mut state, directory) = (ctx.lock(), directory(ctx));
+        let promise = |(name, epoch): (String, u64)| {
+            Some((name.clone(), promises::make(&mut state, (&name, epoch), extension, &directory)?))
+        };
+        asked.into_iter().filter_map(promise).collect_map()
     }
 }
 
-/// Extends this server's promise not to take over a volume by one lease period. Returns false if the volume has no lease.
-pub(super) fn extend_promise(state: &mut State, name: &str) -> bool {
-    let Some(lease) = state.leased_volume(name).and_then(|told| told.lease) else { return false };
-    let now = base::env::boot_millis();
-    state.gate.volume_mut(name).promise(now, lease).extend(now, lease);
-    true
+/// Returns the least time that one of these leases has left.
+fn shortest_remainder(state: &State, held: &LeasedVolumes) -> Span {
+    let deadline = |(name, volume): (&String, _)| Some(state.gate.tenures.get(&gate::lease_name(name, volume)?)?.0.deadline);
+    Span(held.iter().map(deadline).min().flatten().unwrap_or(0).saturating_sub(base::env::boot_millis()))
 }
 
-/// Starts the first wait of each database's lease, so that it has ended when the replica has to take over.
-fn start_promise_timers(state: &mut State) {
-    let Some(assignment) = state.assignment.clone() else { return };
-    for name in assignment.database_volumes() {
-        if let Some(lease) = assignment.leased_volume(name).and_then(|told| told.lease) {
-            state.gate.volume_mut(name).promise(base::env::boot_millis(), lease);
-        }
-    }
+/// Returns the deadline in a lease's file, which an earlier agent may have written.
+pub(super) fn stored_deadline(ctx: &AgentContext, lease: &str) -> u64 {
+    fs::read_to_string(directory(ctx).join(lease)).ok().and_then(|text| text.parse().ok()).unwrap_or(0)
 }
 
 /// Returns the volumes in `held` whose leases this server may ask to renew now.
@@ -279,16 +283,15 @@ fn extend_leases(ctx: &Arc<AgentContext>, volumes: &LeasedVolumes, granted: &Gra
             ctx.lock().leased_volume(name).is_some_and(|told| (&told.copies, told.lease) == (&volume.copies, volume.lease));
         let length = volume.lease.zip(granted.get(name)).map(|(lease, grant)| grant.length(lease));
         let Some((key, lease)) = gate::lease_name(name, volume).zip(length).filter(|_| is_same) else { continue };
-        let mut tenure = ctx.lock().gate.tenures.get(&key).map(|(tenure, _)| *tenure).unwrap_or_default();
         // A later renewal may have been answered first, or an earlier one was longer.
-        if tenure.deadline > sent.boot + lease.0 {
-            continue;
-        }
+        let mut tenure = HolderLease { deadline: stored_deadline(ctx, &key) };
         tenure.renew(sent.boot, lease);
         fs::write(directory.join(".new"), tenure.deadline.to_string())?;
         fs::rename(directory.join(".new"), directory.join(&key))?;
         // A pod may start only during the first half of the lease.
-        ctx.lock().gate.tenures.insert(key, (tenure, sent.timer + Span(lease.0 / 2).duration()));
+        let (mut state, start_by) = (ctx.lock(), sent.timer + Span(lease.0 / 2).duration());
+        let start_by = state.gate.tenures.get(&key).map_or(start_by, |(_, earlier)| start_by.max(*earlier));
+        state.gate.tenures.insert(key, (tenure, start_by));
     }
     ctx.wake_all_workers();
     Ok(())

@@ -10,6 +10,7 @@ pub mod leases;
 pub mod lifecycle;
 mod locks;
 pub mod mirrors;
+pub mod promises;
 pub mod removal;
 pub mod replaced;
 pub mod roles;

@@ -160,7 +160,7 @@ impl Session<'_> {
         }
         // Delay any takeover by one lease period, because the sending server may have renewed its write lease before this server
         // was assigned a copy.
-        super::leases::extend_promise(&mut self.ctx.lock(), name);
+        super::promises::extend(&mut self.ctx.lock(), name);
         disk.set_note(COMPLETE_COPY_NOTE, &INCOMING)
     }
 }

@@ -6,8 +6,8 @@
 //! before it grants a renewal. The manager names a new holder only after the manager's timer expires, and the new holder starts
 //! only after its own timer expires.
 //!
-//! A holder whose renewals are late asks the manager for an *extension*. The [`Grant`] states it, so both sides count with the same
-//! length. A shorter renewal never shortens a running lease. Promises have the normal length.
+//! A holder whose renewals are late asks for an *extension*. The [`Grant`] states it, so both sides count with the same
+//! length. A shorter renewal never shortens a running lease.
 
 #[cfg(test)]
 mod tests;
@@ -23,7 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const MARGIN_MIN: Span = Span::seconds(1);
 
 /// No extension makes a lease longer than this. It leaves time for an election and a promotion within 45 s of a power cut.
-const EXTENDED_MAX: Span = Span::seconds(20);
+pub const EXTENDED_MAX: Span = Span::seconds(20);
 
 /// The query of a request for renewals.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -85,6 +85,30 @@ fn an_extended_lease_binds_the_next_leader_and_shrinks_again() {
 }
 
 #[test]
+fn an_extended_promise_carries_a_stalling_primary_and_binds_the_replicas_next_agent() {
+    sim::test(3, async |cluster| {
+        let clients = Clients::default();
+        add_database(cluster, "auto").await.unwrap();
+        cluster.advance(30 * SECOND).await;
+        let before = pids(cluster);
+        cluster.server(1).power_off();
+        for seconds in [2, 4, 6] {
+            cluster.advance(8 * SECOND).await;
+            stall(cluster, 2, seconds * SECOND).await;
+        }
+        cluster.advance(8 * SECOND).await;
+        assert_eq!(pids(cluster), before);
+
+        // The clients fail the test if the replica is promoted while the primary still runs.
+        cluster.set_isolated(2, true);
+        cluster.server(3).agent.crash();
+        cluster.server(1).power_on();
+        clients.during(cluster, wait_for(cluster, |db| db.server.as_str() == "s3")).await.unwrap();
+        assert!(Instance::in_runtime(&cluster.server(2).fakes.runtime).is_none());
+    });
+}
+
+#[test]
 fn a_primary_that_answers_no_probe_stays_while_its_clients_commit() {
     sim::test(3, async |cluster| {
         add_database(cluster, "auto").await.unwrap();

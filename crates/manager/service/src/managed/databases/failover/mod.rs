@@ -219,7 +219,9 @@ impl Databases {
     async fn confirm_replica(&self, record: &Record, db: &Db) -> Result<()> {
         let name = &record.name;
         self.check_position(name, &["position", &record.changed.0.to_string()]).await?;
-        self.settle(&db.server, record).await?;
+        let left = self.settle(&db.server, record).await?.lease_left;
+        // An extension may rest on the promise of a former replica, which this one does not know.
+        sleep(left.duration().saturating_sub(LEASE.duration())).await;
         // Until the primary's agent knew of this replica, it may have renewed the lease by itself.
         self.leases.extend(name, db, LEASE);
         self.store_state(record, StandbyState::Synchronous).await

@@ -22,9 +22,9 @@ use plan::db_failover::{self, Cause};
 use std::{sync::Arc, time::Duration};
 use tokio::time::{sleep, timeout};
 
-/// How long the primary stays stopped while the replica's server does not confirm the fence. It is several leases, and
-/// counts from the end of the running one.
-const FENCE_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long the primary stays stopped while the replica's server does not confirm the fence. It covers the longest
+/// promise, and counts from the end of the manager's lease.
+const FENCE_TIMEOUT: Duration = Duration::from_secs(25);
 /// The time between two checks of the fence.
 const FENCE_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a switch waits for the comparison that saves the former primary a fresh copy.
