@@ -9,7 +9,7 @@ use crate::{
     volumes::{databases, leases::LeaseClient, lifecycle, removal, snapshots, transfer::Session},
 };
 use axum::{
-    Extension, Router,
+    RequestPartsExt as _, Router,
     extract::{Path, State},
     response::Response,
     routing::{self, MethodRouter, post},
@@ -97,11 +97,13 @@ async fn delete(State(ctx): AppState, Path(name): Path<String>) -> Result<Json<(
 async fn promise(
     State(ctx): AppState,
     who: Principal,
-    Extension(grantors): Extension<LeaseClient>,
-    (ApiQuery(query), Body(mut asked)): (ApiQuery<RenewalQuery>, Body<Epochs>),
-) -> Json<Grants> {
+    mut parts: Parts,
+    Body(mut asked): Body<Epochs>,
+) -> Result<Json<Grants>, ApiError> {
+    let ApiQuery(RenewalQuery { extension }) = parts.extract().await?;
+    let grantors = parts.extensions.get::<LeaseClient>().ok_or_else(|| Error::failed("this agent renews no leases"))?;
     asked.retain(|volume, _| callers::may_ask_promise(&ctx.lock(), &who, volume));
-    Json(grantors.promise(&ctx, asked, query.extension).await)
+    Ok(Json(grantors.promise(&ctx, asked, extension).await))
 }
 
 async fn send(State(ctx): AppState, parts: Parts, Body(order): Body<SyncRequest>) -> Result<Response, ApiError> {

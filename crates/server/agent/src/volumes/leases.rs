@@ -205,9 +205,9 @@ impl LeaseClient {
         if request_renewal(&self.manager.link().client, path::AGENT_LEASES, &Epochs::new(), time_limit).await.is_some() {
             return Grants::new();
         }
-        let (mut state, directory) = (ctx.lock(), directory(ctx));
         let promise = |(name, epoch): (String, u64)| {
-            Some((name.clone(), promises::make(&mut state, (&name, epoch), extension, &directory)?))
+            let grant = promises::make(ctx, &promises::Asked { name: &name, epoch, extension }, &directory(ctx))?;
+            Some((name, grant))
         };
         asked.into_iter().filter_map(promise).collect_map()
     }

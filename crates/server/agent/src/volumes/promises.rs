@@ -2,7 +2,7 @@
 //!
 //! *Invariant:* an agent that starts waits for at least as long as its predecessor has promised.
 
-use crate::engine::state::State;
+use crate::engine::{context::AgentContext, state::State};
 use base::env::boot_millis;
 use model::{
     Span,
@@ -13,6 +13,13 @@ use std::{fs, io, path::Path};
 /// The file among the leases that has the end of the latest extended promise, on the boot clock.
 const EXTENDED_FILE: &str = ".promised";
 
+/// A holder's request for a promise.
+pub struct Asked<'a> {
+    pub name: &'a str,
+    pub epoch: u64,
+    pub extension: Span,
+}
+
 /// Extends the promise for a volume by its normal lease. Returns false if the volume has no lease.
 pub fn extend(state: &mut State, name: &str) -> bool {
     let Some(lease) = state.leased_volume(name).and_then(|told| told.lease) else { return false };
@@ -21,9 +28,10 @@ pub fn extend(state: &mut State, name: &str) -> bool {
     true
 }
 
-/// Makes a promise for a volume in this epoch, if this server may. Only that for a database gets an extension, because a longer
+/// Makes a promise, if this server may. Only that for a database gets an extension, because a longer
 /// lease of any other volume would cost writes in a fail-over. `directory` has the files of the leases.
-pub fn make(state: &mut State, (name, epoch): (&str, u64), extension: Span, directory: &Path) -> Option<Grant> {
+pub fn make(ctx: &AgentContext, asked: &Asked<'_>, directory: &Path) -> Option<Grant> {
+    let (&Asked { name, epoch, extension }, mut state) = (asked, ctx.lock());
     let lease = state.leased_volume(name).filter(|told| told.may_promise(epoch))?.lease?;
     let is_database = state.assignment.as_ref()?.database_lease(name).is_some();
     let (now, extension) = (boot_millis(), if is_database { lease::limit_extension(lease, extension) } else { Span(0) });
