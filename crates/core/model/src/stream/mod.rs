@@ -121,11 +121,6 @@ impl ExecRequest {
             urgent: false,
         }
     }
-
-    /// Like [`Self::new`], for a probe. It does not queue behind the container's own work.
-    pub fn probe(container: crate::Name, command: Vec<String>) -> Self {
-        Self { urgent: true, ..Self::new(container, command) }
-    }
 }
 
 /// Selects the files to copy from or to a container.

@@ -56,9 +56,15 @@ pub struct Target {
     pub check: HealthCheck,
     /// Whether a failure can get the container restarted or replaced, which does not help against overload.
     pub is_patient: bool,
+    /// Whether a command has priority in its container. The frequent attempts before the first success would delay the start.
+    pub is_urgent: bool,
 }
 
 impl Target {
+    fn request(&self, command: &[String]) -> ExecRequest {
+        ExecRequest { urgent: self.is_urgent, ..ExecRequest::new(self.container.clone(), command.to_vec()) }
+    }
+
     fn time_limit<'a>(&self, ctx: &'a Arc<AgentContext>, id: InstanceId) -> TimeLimit<'a> {
         let base = self.check.timeout.duration();
         if self.is_patient { TimeLimit::patient(base, ctx, id) } else { TimeLimit::fixed(base) }
@@ -146,7 +152,8 @@ impl Check {
             let (told, network) = (state.desired(self.id)?, &state.assignment.as_ref()?.network);
             let address = dns_config::address(told.template, told.pod.address, network);
             let is_patient = matches!(tracker.role, Role::Health | Role::Startup | Role::Liveness);
-            Some(Target { address, container: tracker.container.clone(), check: tracker.check.clone(), is_patient })
+            let (container, check) = (tracker.container.clone(), tracker.check.clone());
+            Some(Target { address, container, check, is_patient, is_urgent: tracker.ever_passed })
         };
         let begun = pod.status.as_ref().is_some_and(|status| status.has_started(&tracker.container));
         let age = pod.age(base::env::timer());
@@ -190,7 +197,7 @@ async fn attempt_with_output(ctx: &Arc<AgentContext>, id: InstanceId, target: &T
         return (attempt(ctx, id, target).await, Vec::new());
     };
     let _permit = ctx.probes.acquire().await;
-    let request = ExecRequest::probe(target.container.clone(), argv.clone());
+    let request = target.request(argv);
     let (result, output) = Box::pin(check_output::run(ctx, id, request, target.time_limit(ctx, id))).await;
     (result.map_err(|why| format!("its health check fails: {why}")), output)
 }
@@ -258,7 +265,7 @@ async fn run_probe(ctx: &Arc<AgentContext>, id: InstanceId, target: &Target) -> 
         }
         Probe::Off => Ok(()),
         Probe::Command(argv) => {
-            let request = ExecRequest::probe(target.container.clone(), argv.clone());
+            let request = target.request(argv);
             exec::run_to_end(ctx, id, request, most).await
         }
     }

@@ -67,6 +67,12 @@ fn next_attempt(ctx: &AgentContext, key: &ServiceCheckKey) -> Option<(Target, Du
     let tracker = state.service_checks.get(key)?;
     let (told, network) = (state.desired(key.id)?, &state.assignment.as_ref()?.network);
     let address = dns_config::address(told.template, told.pod.address, network);
-    let target = Target { address, container: tracker.container.clone(), check: tracker.check.clone(), is_patient: false };
+    let target = Target {
+        address,
+        container: tracker.container.clone(),
+        check: tracker.check.clone(),
+        is_patient: false,
+        is_urgent: false,
+    };
     Some((target, tracker.next_delay(pod_age(&state, key))))
 }

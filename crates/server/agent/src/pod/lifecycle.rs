@@ -71,7 +71,12 @@ pub async fn before_stop(ctx: &Arc<AgentContext>, id: InstanceId, only: Option<&
     let Some(address) = address(ctx, id).await else { return grace };
     let mut runs = Vec::new();
     for (container, hook) in hooks {
-        runs.push(run_hook(ctx, id, Target { address, container, check: hook.to_check(), is_patient: false }, hook));
+        runs.push(run_hook(
+            ctx,
+            id,
+            Target { address, container, check: hook.to_check(), is_patient: false, is_urgent: false },
+            hook,
+        ));
     }
     if tokio::time::timeout(grace.duration(), join_all(runs)).await.is_err() {
         tracing::warn!(%id, "a pre-stop hook did not end within the grace period");

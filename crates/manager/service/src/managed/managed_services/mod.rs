@@ -42,7 +42,7 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 const COUNTER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The timeout for a configuration check, and for probes.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
-/// The subcommands of a control script that show whether its program works. They do not queue behind the program's clients.
+/// The subcommands of a control script that show whether its program works. They have priority over the program's clients.
 const PROBES: [&str; 5] = ["status", "standby", "last_commit", "is_complete", "test_commit"];
 /// The exit code with which a script rejects a configuration (`EX_CONFIG` of sysexits.h).
 pub(crate) const EXIT_BAD_CONFIG: i32 = 78;

@@ -8,22 +8,23 @@ use std::{thread::sleep, time::Duration};
 fn the_check_of_a_busy_instance_passes_and_why_names_its_overload() {
     let lab = &Lab::up(1);
     lab.import("tiny", RootFs::tiny());
-    // With an equal share, the check's work would take over a minute.
-    let check = "n=0; while [ $n -lt 10000 ]; do n=$((n+1)); done; echo >> /tmp/checks";
-    // The loops start together, when the shell opens the pipe.
-    let work = "busybox mkfifo /tmp/go; for n in $(busybox seq 200); do (: < /tmp/go; while :; do :; done) & done; exec 3<> /tmp/go; wait";
-    let mut add = words("job add tiny 1 --name busy --cpu 0.1 --health-interval 1s --health-timeout 1s --health-cmd");
-    add.extend([check, "--", "sh", "-c", work]);
+    // Even with its priority, the check needs longer than its timeout.
+    let check = "n=0; while [ $n -lt 20000 ]; do n=$((n+1)); done; busybox nice >> /tmp/checks";
+    let work = "until [ -e /tmp/go ]; do sleep 0.2; done; for n in $(seq 20); do (while :; do :; done) & done; wait";
+    let mut add = words("job add tiny 1 --name busy --cpu 0.2 --health-interval 500ms --health-timeout 100ms --health-cmd");
+    add.extend([check, "--health-start-period", "60s", "--", "sh", "-c", work]);
     lab.command(&add).timeout(TIMEOUT).run().assert_code(0);
-    let before = lab.container("busy/1").id;
+    let before = lab.container("busy/1");
+    let folder = format!("/proc/{}/root/tmp", before.pid.unwrap());
+    lab.exec_on("s1", &["touch", &format!("{folder}/go")]).run().assert_code(0);
 
     let cause = "busy is overloaded on s1";
     eventually(TIMEOUT, "why names the overload", || lab.roost(&words("why busy")).stdout.contains(cause));
-    let file = format!("/proc/{}/root/tmp/checks", lab.container("busy/1").pid.unwrap());
-    let checks = || lab.exec_on("s1", &["cat", &file]).run().assert_code(0).stdout.len();
-    let first = checks();
-    eventually(TIMEOUT, "further checks pass", || checks() >= first + 2);
-    assert_eq!(lab.container("busy/1").id, before);
+    let checks = || lab.exec_on("s1", &["cat", &format!("{folder}/checks")]).run().assert_code(0).stdout;
+    let earlier = checks().lines().count();
+    eventually(TIMEOUT, "further checks pass", || checks().lines().count() >= earlier + 4);
+    assert!(checks().starts_with("0\n") && checks().ends_with("-20\n"), "{}", checks());
+    assert_eq!(lab.container("busy/1").id, before.id);
     assert!(!ok(lab, "events").stdout.contains("unhealthy"));
 }
 

@@ -10,7 +10,7 @@ use api::{
     cluster::server::Liveness,
     failure_detection::{self, MAX_TIMEOUT},
     primitives::name::database_volume,
-    report::Phase,
+    report::{Health, Phase},
     resource::{
         Db,
         db::{Failover, StandbyState},
@@ -114,6 +114,11 @@ impl Observation {
     /// Whether a database's primary is frozen, as a backup does for a limited time. It is then not expected to answer.
     pub fn is_frozen(state: &ClusterState, name: &Name) -> bool {
         current_report(state, name).is_some_and(|report| report.phase == Phase::Frozen)
+    }
+
+    /// Whether a database's primary has not opened since its start. A probe would fail, and take processor time from the start.
+    pub fn is_starting(state: &ClusterState, name: &Name) -> bool {
+        current_report(state, name).is_some_and(|report| report.phase == Phase::Running && report.health == Health::Starting)
     }
 
     /// Whether a database lacks a replica on a working server. A server that receives nothing seems to work, but does not report

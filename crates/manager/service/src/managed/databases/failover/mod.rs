@@ -149,7 +149,7 @@ impl Databases {
     /// up, or else `unlinked`. Returns `None` if the primary does not answer.
     async fn probe(&self, record: &Record, db: &Db, delay: Span) -> Option<String> {
         let (name, state) = (&record.name, self.cluster.state());
-        if db.stopped || state.liveness(&db.server) != Liveness::Alive {
+        if db.stopped || state.liveness(&db.server) != Liveness::Alive || Observation::is_starting(&state, name) {
             return None;
         }
         let limit = failure_detection::timeout(PROBE_TIMEOUT, delay.max(self.agents.delays.recent(&db.server))).duration();
