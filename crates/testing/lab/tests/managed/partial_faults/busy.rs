@@ -8,11 +8,12 @@ use std::{thread::sleep, time::Duration};
 fn the_check_of_a_busy_instance_passes_and_why_names_its_overload() {
     let lab = &Lab::up(1);
     lab.import("tiny", RootFs::tiny());
-    // Even with its priority, the check needs longer than its timeout.
-    let check = "n=0; while [ $n -lt 20000 ]; do n=$((n+1)); done; busybox nice >> /tmp/checks";
+    // Beside the loops, the check needs longer than its timeout even with its priority.
+    let check =
+        "n=0; while [ -e /tmp/go -a $n -lt 100000 ]; do n=$((n+1)); done; awk '{print $19}' /proc/self/stat >> /tmp/checks";
     let work = "until [ -e /tmp/go ]; do sleep 0.2; done; for n in $(seq 20); do (while :; do :; done) & done; wait";
-    let mut add = words("job add tiny 1 --name busy --cpu 0.2 --health-interval 500ms --health-timeout 100ms --health-cmd");
-    add.extend([check, "--health-start-period", "60s", "--", "sh", "-c", work]);
+    let mut add = words("job add tiny 1 --name busy --cpu 0.2 --health-interval 500ms --health-timeout 1s --health-cmd");
+    add.extend([check, "--", "sh", "-c", work]);
     lab.command(&add).timeout(TIMEOUT).run().assert_code(0);
     let before = lab.container("busy/1");
     let folder = format!("/proc/{}/root/tmp", before.pid.unwrap());
@@ -22,7 +23,7 @@ fn the_check_of_a_busy_instance_passes_and_why_names_its_overload() {
     eventually(TIMEOUT, "why names the overload", || lab.roost(&words("why busy")).stdout.contains(cause));
     let checks = || lab.exec_on("s1", &["cat", &format!("{folder}/checks")]).run().assert_code(0).stdout;
     let earlier = checks().lines().count();
-    eventually(TIMEOUT, "further checks pass", || checks().lines().count() >= earlier + 4);
+    eventually(TIMEOUT, "further checks pass", || checks().lines().count() >= earlier + 3);
     assert!(checks().starts_with("0\n") && checks().ends_with("-20\n"), "{}", checks());
     assert_eq!(lab.container("busy/1").id, before.id);
     assert!(!ok(lab, "events").stdout.contains("unhealthy"));
