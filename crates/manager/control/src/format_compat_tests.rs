@@ -150,6 +150,8 @@ const ALL_RECORDS: [&[(&str, RoundTrip)]; 7] = [
 const IN_NO_FIXTURE: &[&str] = &[
     // The manager moves such a record into a chain at once.
     store_key::AUDIT_PENDING,
+    // It exists only while a server is overloaded.
+    store_key::LEASE_EXTENSION,
     // Nothing writes this key.
     store_key::AUTHORITY,
     // Only an upgrade of two architectures writes this key. Its binaries have the same type as those of the upgrade's record.
