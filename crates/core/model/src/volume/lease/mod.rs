@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// writers.
 const MARGIN_MIN: Span = Span::seconds(1);
 
-/// No extension makes a lease longer than this. It leaves time for an election and a promotion within 45 s of a power cut.
+/// No extension makes a lease longer than this, because a fail-over has to wait for its end.
 pub const EXTENDED_MAX: Span = Span::seconds(20);
 
 /// The query of a request for renewals.
@@ -69,9 +69,9 @@ pub fn wanted_extension(delay: Span) -> Span {
     Span::seconds(failure_detection::timeout(Span(0), delay).0 / 1_000)
 }
 
-/// Returns the part of an extension that a lease of this normal length can have.
+/// Returns the part of an extension that a lease of this normal length can have. The lease at most triples.
 pub fn limit_extension(lease: Span, extension: Span) -> Span {
-    extension.min(Span(EXTENDED_MAX.0.saturating_sub(lease.0)))
+    extension.min(Span(EXTENDED_MAX.0.saturating_sub(lease.0).min(lease.0.saturating_mul(2))))
 }
 
 /// Returns how long other nodes wait for a lease to expire: the lease plus a margin. Clocks that are 5 % fast and 5 % slow differ

@@ -261,3 +261,12 @@ fn the_holder_goes_on_without_any_manager() {
     simulation.nodes[SERVERS..].iter_mut().for_each(|manager| manager.paused_until = u64::MAX);
     assert!((0..1_000).all(|_| simulation.tick() == 1));
 }
+
+#[test]
+fn an_extension_is_limited_by_the_lease_and_by_the_age_of_the_copy() {
+    let longest = |seconds| limit_extension(Span::seconds(seconds), Span::seconds(600));
+    assert_eq!([5, 15, 60].map(longest), [10, 5, 0].map(Span::seconds));
+    assert_eq!([300, 1_000].map(|millis| wanted_extension(Span::millis(millis))), [0, 3].map(Span::seconds));
+    let replication = Replication { copies: 2, rpo: Span::seconds(20), lease: Span::seconds(5) };
+    assert_eq!([2, 10, 60].map(|age| replication.max_extension(Span::seconds(age))), [6, 2, 0].map(Span::seconds));
+}

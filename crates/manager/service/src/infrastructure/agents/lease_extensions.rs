@@ -6,7 +6,7 @@
 use api::{
     Result, Span,
     cluster::store_key::LEASE_EXTENSION,
-    volume::lease::{limit_extension, with_margin},
+    volume::lease::{EXTENDED_MAX, limit_extension, with_margin},
 };
 use base::{
     env::boot_millis,
@@ -68,7 +68,7 @@ impl LeaseExtensions {
 
     /// Returns the part of a requested extension that may be granted now. It never waits: the rest is stored for a later renewal.
     pub fn allow(&self, cached: &CachedState, wanted: Span) -> Span {
-        let wanted = limit_extension(Span(0), wanted);
+        let wanted = wanted.min(EXTENDED_MAX);
         if wanted.0 == 0 || !is_honoured(cached) {
             return Span(0);
         }
