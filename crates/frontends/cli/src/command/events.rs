@@ -143,12 +143,15 @@ async fn explain_object(client: &Client, args: &WhyArgs) -> Result<u8> {
     let explained = || async { client.get::<Explanation>(&format!("{}/{}", path::WHY, path::segment(&args.what))).await };
     let Some(chain) = chain else { return print_explanation(explained().await?, args).map(|()| 0) };
     request_chain::print(&chain, args.output)?;
-    // If the service's own container is down, also explain the container, which gives more detail.
-    let is_down = chain
-        .links_of_kind(api::network::request_chain::Part::Container)
-        .any(|link| link.name == args.what && link.fault.is_some());
-    if is_down && args.output == Format::Table {
-        print_explanation(explained().await?, args)?;
+    // The service's own container is explained too if it is down, or if it is overloaded, which no link of the chain shows.
+    let own = chain.links_of_kind(api::network::request_chain::Part::Container).find(|link| link.name == args.what);
+    if let Some(link) = own.filter(|_| args.output == Format::Table) {
+        let is_overloaded =
+            |why: &Explanation| why.problem.as_ref().is_some_and(|one| one.code == api::problem::ProblemCode::Overloaded);
+        let why = explained().await;
+        if link.fault.is_some() || why.as_ref().is_ok_and(is_overloaded) {
+            print_explanation(why?, args)?;
+        }
     }
     Ok(chain.links.iter().any(|link| link.fault.is_some()).into())
 }
