@@ -76,7 +76,9 @@ fn a_site_survives_builds_that_take_all_memory_and_every_core() {
     let mut busy = start_busy_build(&lab);
 
     // Like a build tool, the shell outlives the killed process and exits with a code of its own.
-    let greedy = start_build(&lab, "greedy", &format!("{} || exit 3", allocate(4096, "true"))).wait(TIMEOUT).assert_code(1);
+    let greedy = start_build(&lab, "greedy", &format!("{} || exit 3", allocate(4096, "true")));
+    // An emulated processor needs minutes to fill the memory.
+    let greedy = greedy.wait(if std::env::var_os(lab::IN_VM_ENV).is_some() { TIMEOUT * 6 } else { TIMEOUT }).assert_code(1);
     for words in ["Dockerfile line 2", "ran out of memory", "M that the server can spare for builds", "roost.builds=true"] {
         assert!(greedy.stderr.contains(words), "{words}\n{greedy}");
     }
@@ -99,4 +101,12 @@ fn a_small_build_does_not_wait_and_large_ones_take_turns() {
     wait_for_line(&large, "other builds took the memory");
     cancel(holder);
     large.wait(TIMEOUT).assert_code(0);
+}
+
+#[test]
+#[ignore = "long: runs builds under emulation"]
+fn a_site_survives_builds_on_cgroups_v2_as_well() {
+    let own = std::env::current_exe().unwrap();
+    let out = lab::Vm::new().run(&[own.to_str().unwrap(), "--color=never", "a_site_survives_builds_that_take"]).assert_code(0);
+    assert!(out.stdout.contains("test result: ok. 1 passed"), "{out}");
 }
